@@ -76,8 +76,8 @@ impl Options {
                         &error,
                     );
                 }
-                None if endpoints.is_empty() => return Err(Error::Config { message: message }),
-                None => return Err(Error::NotApplied { message: message }),
+                None if endpoints.is_empty() => return Err(Error::Config { message }),
+                None => return Err(Error::NotApplied { message }),
             }
         };
         drop(attempts);

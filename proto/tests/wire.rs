@@ -262,13 +262,13 @@ const TYPES: &[(&str, &str)] = &[
 const LOG_FORMAT: (&str, &str) = (
     "holdfast.command.v1",
     "Batch { format=1 uint32, feature_level=2 uint32, leader_time_ms=3 uint64, commands=4 repeated Command }
-     Command { member=1 uint64, boot=2 uint64, sequence=3 uint64, user=4 string, auth_revision=5 uint64,
+     Command { member_id=1 uint64, boot_count=2 uint64, sequence=3 uint64, user=4 string, auth_revision=5 uint64,
                put=16 etcdserverpb.PutRequest op,
                delete_range=17 etcdserverpb.DeleteRangeRequest op, txn=18 etcdserverpb.TxnRequest op,
                compact=19 etcdserverpb.CompactionRequest op, alarm=20 etcdserverpb.AlarmRequest op,
                member_change=21 MemberChange op, lease_grant=22 etcdserverpb.LeaseGrantRequest op,
                lease_revoke=23 etcdserverpb.LeaseRevokeRequest op, lease_checkpoints=24 LeaseCheckpoints op,
-               lease_expiry=25 LeaseExpiry op, auth_change=26 AuthChange op, login=27 Login op,
+               lease_expiry=25 LeaseExpiry op, auth_change=26 AuthChange op, authenticate=27 Authenticate op,
                next_put=100 etcdserverpb.PutRequest op }
      AuthChange { enable=1 etcdserverpb.AuthEnableRequest change, disable=2 etcdserverpb.AuthDisableRequest change,
                   add_user=3 authpb.User change, change_password=4 authpb.User change,
@@ -279,7 +279,7 @@ const LOG_FORMAT: (&str, &str) = (
                   delete_role=9 etcdserverpb.AuthRoleDeleteRequest change,
                   grant_permission=10 etcdserverpb.AuthRoleGrantPermissionRequest change,
                   revoke_permission=11 etcdserverpb.AuthRoleRevokePermissionRequest change }
-     Login { token=1 bytes }
+     Authenticate { token_hash=1 bytes }
      LeaseExpiry { id=1 int64, term=2 uint64, generation=3 uint64 }
      LeaseCheckpoints { term=1 uint64, checkpoints=2 repeated etcdserverpb.LeaseCheckpoint }
      Lease { id=1 int64, ttl=2 int64, remaining_ttl=3 int64, generation=100 uint64 }
@@ -292,7 +292,7 @@ const LOG_FORMAT: (&str, &str) = (
      MemberChange { bootstrap=1 MemberChange.Bootstrap change, add=2 MemberChange.Add change,
                     remove=3 MemberChange.Remove change, update=4 MemberChange.Update change,
                     promote=5 MemberChange.Promote change, publish=6 MemberChange.Publish change }
-     MemberTable { members=1 repeated etcdserverpb.Member, removed=2 repeated uint64, version=3 uint64 }
+     MemberTable { members=1 repeated etcdserverpb.Member, removed_ids=2 repeated uint64, version=3 uint64 }
      Membership.Voters { ids=1 repeated uint64 }
      Membership { voters=1 repeated Membership.Voters, members=2 repeated uint64 }",
 );
@@ -303,41 +303,42 @@ const PEER_FORMAT: (&str, &str) = (
     "LogId { term=1 uint64, index=2 uint64 }
      Vote { term=1 uint64, voted_for=2 uint64, committed=3 bool }
      Entry { id=1 LogId, commands=2 bytes payload, membership=3 holdfast.command.v1.Membership payload }
-     AppendRequest { vote=1 Vote, previous=2 LogId, entries=3 repeated Entry, committed=4 LogId }
-     AppendReply.Matched { last=1 LogId }
-     AppendReply { matched=1 AppendReply.Matched result, conflict=2 LogId result, higher=3 Vote result }
-     VoteRequest { vote=1 Vote, last=2 LogId, is_transfer=3 bool, is_pre_vote=4 bool }
-     VoteReply { vote=1 Vote, is_granted=2 bool, last=3 LogId }
-     TransferLeaderRequest { vote=1 Vote, to=2 uint64, last=3 LogId }
-     TransferLeaderReply { refusal=1 string }
+     AppendRequest { vote=1 Vote, prev_log_id=2 LogId, entries=3 repeated Entry, leader_commit=4 LogId }
+     AppendResponse.Matched { last_log_id=1 LogId }
+     AppendResponse { matched=1 AppendResponse.Matched result, conflict=2 LogId result, higher_vote=3 Vote result }
+     VoteRequest { vote=1 Vote, last_log_id=2 LogId, is_transfer=3 bool, is_pre_vote=4 bool }
+     VoteResponse { vote=1 Vote, is_granted=2 bool, last_log_id=3 LogId }
+     TransferLeaderRequest { vote=1 Vote, transferee=2 uint64, last_log_id=3 LogId }
+     TransferLeaderResponse { rejection_reason=1 string }
      ReadIndexRequest { }
-     ReadIndexReply { index=1 uint64 }
+     ReadIndexResponse { index=1 uint64 }
      HealthRequest { }
-     HealthReply.Seen { id=1 uint64, is_connected=2 bool, connected_for_ms=3 uint64, matched_index=4 uint64 }
-     HealthReply { last_index=1 uint64, peers=2 repeated HealthReply.Seen }
-     LeasesRequest { renew=1 repeated int64, look=2 int64 }
-     LeasesReply.Renewed { ttl=1 int64, is_pending=2 bool }
-     LeasesReply.Seen { ttl=1 int64, left_ms=2 uint64 }
-     LeasesReply { renewed=1 repeated LeasesReply.Renewed, seen=2 LeasesReply.Seen }
+     HealthResponse.PeerStatus { id=1 uint64, is_connected=2 bool, connected_for_ms=3 uint64, matched_index=4 uint64 }
+     HealthResponse { last_index=1 uint64, peers=2 repeated HealthResponse.PeerStatus }
+     LeasesRequest { renew=1 repeated int64, time_to_live_id=2 int64 }
+     LeasesResponse.Renewed { ttl=1 int64, is_pending=2 bool }
+     LeasesResponse.TimeToLive { granted_ttl=1 int64, remaining_ms=2 uint64 }
+     LeasesResponse { renewed=1 repeated LeasesResponse.Renewed, time_to_live=2 LeasesResponse.TimeToLive }
      ForwardRequest { id=1 uint64, commands=2 bytes, count=3 uint64 }
-     ForwardReply { id=1 uint64, outcome=2 ForwardReply.Outcome }
-     ForwardReply.Outcome { COMMITTED=0, NO_LEADER=1, TOO_MANY_REQUESTS=2, UNKNOWN=3, NO_SPACE=4 }
+     ForwardResponse { id=1 uint64, outcome=2 ForwardResponse.Outcome }
+     ForwardResponse.Outcome { COMMITTED=0, NO_LEADER=1, TOO_MANY_REQUESTS=2, UNKNOWN=3, NO_SPACE=4 }
      SnapshotRequest.Begin { vote=1 Vote, manifest=2 bytes, terms=3 repeated LogId }
      SnapshotRequest.Chunk { file=1 uint32, offset=2 uint64, data=3 bytes }
      SnapshotRequest.EndFile { file=1 uint32, crc32c=2 uint32 }
      SnapshotRequest { begin=1 SnapshotRequest.Begin part, chunk=2 SnapshotRequest.Chunk part,
                        end_file=3 SnapshotRequest.EndFile part }
-     SnapshotReply.Have { file=1 uint32, offset=2 uint64 }
-     SnapshotReply { have=1 SnapshotReply.Have result, installed=2 Vote result }
-     Remembered { boot=1 uint64, term=2 uint64, last=3 LogId, leader_term=4 uint64, starts=5 repeated fixed64,
-                  member=6 uint64, level=7 uint32 }
-     HelloRequest { remembered=1 Remembered, applied=2 LogId }
-     HelloReply { has=1 Remembered, known=2 repeated Remembered, leads_in=3 uint64, applied_term=4 uint64,
-                  applied=5 LogId, unfit_to_lead=6 bool, level=7 uint32, unreachable_leader=8 uint64 }
-     HashRequest { revision=1 int64, differs=2 bool, applied=3 uint64 }
-     HashReply { hash=1 uint32, compact_revision=2 int64 }
+     SnapshotResponse.ResumePosition { file=1 uint32, offset=2 uint64 }
+     SnapshotResponse { resume=1 SnapshotResponse.ResumePosition result, installed=2 Vote result }
+     PeerProgress { boot_count=1 uint64, term=2 uint64, last_log_id=3 LogId, leader_term=4 uint64,
+                    boot_ids=5 repeated fixed64, member_id=6 uint64, feature_level=7 uint32 }
+     HandshakeRequest { expected_progress=1 PeerProgress, applied=2 LogId }
+     HandshakeResponse { progress=1 PeerProgress, peer_progress=2 repeated PeerProgress, leader_term=3 uint64,
+                         applied_term=4 uint64, applied=5 LogId, disk_unhealthy=6 bool, feature_level=7 uint32,
+                         unreachable_leader=8 uint64 }
+     HashRequest { revision=1 int64, mismatch_detected=2 bool, applied_index=3 uint64 }
+     HashResponse { hash=1 uint32, compact_revision=2 int64 }
      MembersRequest { }
-     MembersReply { cluster_id=1 uint64, members=2 repeated etcdserverpb.Member, level=3 uint32 }",
+     MembersResponse { cluster_id=1 uint64, members=2 repeated etcdserverpb.Member, feature_level=3 uint32 }",
 );
 
 #[test]

@@ -4,10 +4,11 @@
 
 pub mod cli;
 pub mod config;
+mod kube_storage;
 pub mod logging;
-pub mod resource;
+pub mod serve;
 mod signals;
-pub mod start;
+mod ui;
 
 pub use config::Config;
-pub use start::{Running, start};
+pub use serve::{Running, start};

@@ -33,12 +33,12 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_server::Config;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Payload, StateMachine};
-use holdfast_store::auth::Caller;
-use holdfast_store::metrics::Metrics;
-use holdfast_store::runtime::{Clock, Work};
-use holdfast_store::storage::data_dir::{DataDir, DataDirError, Identity};
-use holdfast_store::watch::Hub;
-use holdfast_store::{validation, watch};
+use holdfast_store::internal::auth::Caller;
+use holdfast_store::internal::metrics::Metrics;
+use holdfast_store::internal::runtime::{BackgroundWorker, Clock};
+use holdfast_store::internal::storage::data_dir::{DataDir, DataDirError, Identity};
+use holdfast_store::internal::watch::Hub;
+use holdfast_store::internal::{validation, watch};
 use holdfast_testkit::fuzz::{fuzz, write_corpus};
 use http_body::{Body, Frame};
 use prost::Message;

@@ -1,11 +1,11 @@
-//! Decides when leases end: keeps their deadlines on the leader. Callers pass the current time.
+//! The lessor, which tracks lease deadlines on the leader. Callers pass in the current time.
 //!
-//! Only the leader has deadlines, and only while it leads: no other member may decide that a lease is over or kept
-//! alive. A new leader gives each lease the time that was left at its last checkpoint, or else all of its time. It adds
-//! an election timeout, because nobody could keep a lease alive while there was no leader. The leader's decisions are
-//! carried out by commands that name its term. In another term, they do nothing.
+//! Only the leader tracks deadlines, so no other member may expire or renew a lease. A new leader gives each lease the
+//! remaining TTL of its last checkpoint, or else its full TTL. It adds an election timeout, because leases could not be
+//! renewed while there was no leader. Expiry and checkpoint commands carry the leader's term, and are no-ops in any
+//! other term.
 //!
-//! While the end of a lease is on its way through the log, the lease is neither kept alive nor over: clients must wait.
+//! While its expiry is in flight, a lease is neither renewable nor expired, so clients must wait.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -17,77 +17,78 @@ use holdfast_state::lease::LeaseChange;
 use holdfast_state::types::lease_ttl::LeaseTtl;
 use parking_lot::Mutex;
 
-/// Leases that live longer than this have checkpoints, this far apart.
-pub(crate) const CHECKPOINT: Duration = Duration::from_secs(300);
+/// The interval between checkpoints. Only leases with a longer TTL have them.
+pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
-/// If a lease is still there this long after its end was reported, the end is reported again.
-const AGAIN: Duration = Duration::from_secs(3);
+/// An expiry or a checkpoint reset is proposed again if it has not been applied after this time.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The outcome of a request to keep a lease alive.
+/// The result of renewing a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Renewal {
-    /// The lease has all its seconds again.
+    /// The lease has its full TTL again.
     Renewed { ttl: i64 },
-    /// The deadline has moved, but a new leader would go by a checkpoint that says less. The caller should ask again once
-    /// [`Lessor::checkpoints_to_clear`] has been carried out.
+    /// The deadline was extended, but a new leader would use a checkpoint with a shorter TTL. The caller should retry
+    /// once the checkpoints from [`Lessor::checkpoints_to_clear`] have been cleared.
     Checkpointed,
-    /// There is no such lease in the applied state.
+    /// The lease does not exist in the applied state.
     Unknown,
-    /// The lease may be over. The caller should ask again soon.
-    Ending,
-    /// This member keeps no deadlines.
-    NotLeading,
+    /// The lease's expiry is in flight. The caller should retry soon.
+    Expiring,
+    /// This member is not the leader.
+    NotLeader,
 }
 
-/// The deadlines, while this member leads.
+/// Tracks lease deadlines while this member is the leader.
 pub(crate) struct Lessor {
-    /// How much longer leases live after a change of the leader.
-    grace: Duration,
+    /// The extension that leases get after a leader change.
+    grace_period: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    leading: Option<Leading>,
-    /// The term in which this member kept deadlines last, and the leases that were ending then.
-    left: (u64, Vec<i64>),
+    leading: Option<LeaderState>,
+    /// The term in which this member last tracked deadlines, and the leases that were expiring then.
+    last_leadership: (u64, Vec<i64>),
 }
 
-struct Leading {
+struct LeaderState {
     term: u64,
-    held: HashMap<i64, Held>,
-    /// Each lease once, at its deadline or earlier: a renewal does not update this heap.
-    due: BinaryHeap<Reverse<(Duration, i64)>>,
+    tracked: HashMap<i64, TrackedLease>,
+    /// One entry per lease, at or before its deadline. A renewal does not update this heap.
+    expiry_heap: BinaryHeap<Reverse<(Duration, i64)>>,
     /// When the next checkpoint of each long lease is due.
     checkpoints: BinaryHeap<Reverse<(Duration, i64)>>,
 }
 
-struct Held {
+struct TrackedLease {
     ttl: i64,
     generation: u64,
     deadline: Duration,
-    /// Its end is on its way through the log.
-    is_ending: bool,
-    /// The log has, or will soon have, a checkpoint that leaves the lease less than its whole time.
-    is_noted: bool,
-    /// When the command that clears that checkpoint was last proposed, until it is applied.
+    /// Whether its expiry is in flight.
+    is_expiring: bool,
+    /// Whether a checkpoint with less than the full TTL is in the log or in flight.
+    has_checkpoint: bool,
+    /// When the command that clears that checkpoint was last proposed. Reset once it is applied.
     clearing_since: Option<Duration>,
 }
 
-impl Leading {
-    fn hold(&mut self, id: i64, term: LeaseTtl, deadline: Duration, now: Duration) {
-        let held = Held {
-            ttl: term.ttl,
-            generation: term.generation,
+impl LeaderState {
+    fn track(&mut self, id: i64, lease_ttl: LeaseTtl, deadline: Duration, now: Duration) {
+        let tracked = TrackedLease {
+            ttl: lease_ttl.ttl,
+            generation: lease_ttl.generation,
             clearing_since: None,
             deadline,
-            is_ending: false,
-            is_noted: term.remaining > 0,
+            is_expiring: false,
+            has_checkpoint: lease_ttl.remaining > 0,
         };
-        self.held.insert(id, held);
-        self.due.push(Reverse((deadline, id)));
-        if seconds(term.ttl) > CHECKPOINT {
-            self.checkpoints.push(Reverse((now + CHECKPOINT, id)));
+        self.tracked.insert(id, tracked);
+        self.expiry_heap.push(Reverse((deadline, id)));
+        if seconds(lease_ttl.ttl) > CHECKPOINT_INTERVAL {
+            self.checkpoints
+                .push(Reverse((now + CHECKPOINT_INTERVAL, id)));
         }
     }
 }
@@ -97,56 +98,59 @@ fn seconds(number: i64) -> Duration {
 }
 
 impl Lessor {
-    /// No lease ends before the member leads.
-    pub(crate) fn new(grace: Duration) -> Self {
+    /// Creates a lessor that tracks no deadlines until this member becomes the leader.
+    pub(crate) fn new(grace_period: Duration) -> Self {
         Self {
-            grace,
+            grace_period,
             state: Mutex::default(),
         }
     }
 
-    /// Begins to keep deadlines when this member leads, and ends when it does not lead any more. `leads_in` is the
-    /// term. It is set only when an entry of that term is applied, and with it everything that earlier leaders decided.
-    pub(crate) fn follow(&self, leads_in: Option<u64>, leases: &Leases, now: Duration) {
+    /// Starts or stops tracking deadlines. `leader_term` is the term in which this member is the leader. It must be set
+    /// only once an entry of that term is applied, and with it everything that earlier leaders committed.
+    pub(crate) fn set_leader_term(&self, leader_term: Option<u64>, leases: &Leases, now: Duration) {
         let mut state = self.state.lock();
-        if state.leading.as_ref().map(|leading| leading.term) == leads_in {
+        if state.leading.as_ref().map(|leading| leading.term) == leader_term {
             return;
         }
         if let Some(old) = state.leading.take() {
-            let ending = old.held.into_iter().filter(|(_, held)| held.is_ending);
-            state.left = (old.term, ending.map(|(id, _)| id).collect());
+            let expiring = old
+                .tracked
+                .into_iter()
+                .filter(|(_, tracked)| tracked.is_expiring);
+            state.last_leadership = (old.term, expiring.map(|(id, _)| id).collect());
         }
-        let Some(term) = leads_in else {
+        let Some(term) = leader_term else {
             return;
         };
         let all = leases.all();
-        let mut new = Leading {
+        let mut new = LeaderState {
             term,
-            held: HashMap::with_capacity(all.len()),
-            due: BinaryHeap::with_capacity(all.len()),
+            tracked: HashMap::with_capacity(all.len()),
+            expiry_heap: BinaryHeap::with_capacity(all.len()),
             checkpoints: BinaryHeap::new(),
         };
-        for (id, term) in all {
-            new.hold(
+        for (id, lease_ttl) in all {
+            new.track(
                 id,
-                term,
-                now + seconds(term.remaining_ttl()) + self.grace,
+                lease_ttl,
+                now + seconds(lease_ttl.remaining_ttl()) + self.grace_period,
                 now,
             );
         }
-        let (before, ending) = std::mem::take(&mut state.left);
-        // If the term is the same, ends that were reported before may still be applied.
-        for id in ending.into_iter().filter(|_| before == term) {
-            if let Some(held) = new.held.get_mut(&id) {
-                held.is_ending = true;
-                held.deadline = now;
-                new.due.push(Reverse((now, id)));
+        let (before, expiring) = std::mem::take(&mut state.last_leadership);
+        // In the same term, expiries that were proposed earlier may still be applied.
+        for id in expiring.into_iter().filter(|_| before == term) {
+            if let Some(tracked) = new.tracked.get_mut(&id) {
+                tracked.is_expiring = true;
+                tracked.deadline = now;
+                new.expiry_heap.push(Reverse((now, id)));
             }
         }
         state.leading = Some(new);
     }
 
-    /// The term in which this member keeps deadlines.
+    /// Returns the term in which this member tracks deadlines.
     pub(crate) fn term(&self) -> Option<u64> {
         self.state
             .lock()
@@ -155,73 +159,71 @@ impl Lessor {
             .map(|leading| leading.term)
     }
 
-    /// Updates the deadlines by changes that were applied.
-    pub(crate) fn changed(&self, changes: &[LeaseChange], now: Duration) {
+    /// Updates the deadlines from applied lease changes.
+    pub(crate) fn apply_changes(&self, changes: &[LeaseChange], now: Duration) {
         let mut state = self.state.lock();
         let Some(leading) = &mut state.leading else {
             return;
         };
         for change in changes {
             match *change {
-                LeaseChange::Granted {
-                    id,
-                    lease_ttl: term,
-                } => leading.hold(id, term, now + seconds(term.ttl), now),
-                LeaseChange::Revoked { id } => drop(leading.held.remove(&id)),
-                LeaseChange::Checkpointed {
-                    id,
-                    lease_ttl: term,
-                } => {
-                    if let Some(held) = leading.held.get_mut(&id) {
-                        held.is_noted = term.remaining > 0;
-                        if !held.is_noted {
-                            held.clearing_since = None;
+                LeaseChange::Granted { id, lease_ttl } => {
+                    leading.track(id, lease_ttl, now + seconds(lease_ttl.ttl), now)
+                }
+                LeaseChange::Revoked { id } => drop(leading.tracked.remove(&id)),
+                LeaseChange::Checkpointed { id, lease_ttl } => {
+                    if let Some(tracked) = leading.tracked.get_mut(&id) {
+                        tracked.has_checkpoint = lease_ttl.remaining > 0;
+                        if !tracked.has_checkpoint {
+                            tracked.clearing_since = None;
                         }
                     }
                 }
             }
         }
-        // Leases that ended early leave entries in the heaps. Remove them when there are more of them than live leases.
-        let limit = 1024 + 2 * leading.held.len();
-        let held = &leading.held;
-        for heap in [&mut leading.due, &mut leading.checkpoints] {
+        // Revoked leases leave stale entries in the heaps. Remove them once they outnumber the live leases.
+        let limit = 1024 + 2 * leading.tracked.len();
+        let tracked = &leading.tracked;
+        for heap in [&mut leading.expiry_heap, &mut leading.checkpoints] {
             if heap.len() > limit {
-                heap.retain(|Reverse((_, id))| held.contains_key(id));
+                heap.retain(|Reverse((_, id))| tracked.contains_key(id));
             }
         }
     }
 
-    /// Gives a lease all its time again.
+    /// Resets a lease's deadline to its full TTL.
     pub(crate) fn renew(&self, id: i64, now: Duration) -> Renewal {
         let mut state = self.state.lock();
         let Some(leading) = &mut state.leading else {
-            return Renewal::NotLeading;
+            return Renewal::NotLeader;
         };
-        match leading.held.get_mut(&id) {
+        match leading.tracked.get_mut(&id) {
             None => Renewal::Unknown,
-            Some(held) if held.is_ending => Renewal::Ending,
-            Some(held) => {
-                held.deadline = held.deadline.max(now + seconds(held.ttl));
-                if held.is_noted {
+            Some(tracked) if tracked.is_expiring => Renewal::Expiring,
+            Some(tracked) => {
+                tracked.deadline = tracked.deadline.max(now + seconds(tracked.ttl));
+                if tracked.has_checkpoint {
                     return Renewal::Checkpointed;
                 }
-                Renewal::Renewed { ttl: held.ttl }
+                Renewal::Renewed { ttl: tracked.ttl }
             }
         }
     }
 
-    /// Those of these leases whose checkpoint must be cleared, unless a command for that was proposed a moment ago.
+    /// Returns the given leases whose checkpoint must be cleared, except those for which that was proposed recently.
     pub(crate) fn checkpoints_to_clear(&self, ids: &[i64], now: Duration) -> Vec<i64> {
         let mut state = self.state.lock();
         let Some(leading) = &mut state.leading else {
             return Vec::new();
         };
-        let is_due = |id: &i64| match leading.held.get_mut(id) {
-            Some(held)
-                if held.is_noted
-                    && held.clearing_since.is_none_or(|since| now >= since + AGAIN) =>
+        let is_due = |id: &i64| match leading.tracked.get_mut(id) {
+            Some(tracked)
+                if tracked.has_checkpoint
+                    && tracked
+                        .clearing_since
+                        .is_none_or(|since| now >= since + RETRY_INTERVAL) =>
             {
-                held.clearing_since = Some(now);
+                tracked.clearing_since = Some(now);
                 true
             }
             _ => false,
@@ -229,53 +231,58 @@ impl Lessor {
         ids.iter().copied().filter(is_due).collect()
     }
 
-    /// The time that is left of a lease; none if this member does not know it.
-    pub(crate) fn left(&self, id: i64, now: Duration) -> Option<Duration> {
+    /// Returns a lease's remaining TTL, or `None` if it is not tracked.
+    pub(crate) fn remaining(&self, id: i64, now: Duration) -> Option<Duration> {
         let state = self.state.lock();
-        let held = state.leading.as_ref()?.held.get(&id)?;
-        Some(held.deadline.saturating_sub(now))
+        let tracked = state.leading.as_ref()?.tracked.get(&id)?;
+        Some(tracked.deadline.saturating_sub(now))
     }
 
-    /// The ids of leases, in the order in which they end; none if this member keeps no deadlines.
+    /// Returns the lease IDs ordered by deadline, or `None` if this member is not the leader.
     pub(crate) fn by_deadline(&self) -> Option<Vec<i64>> {
         let state = self.state.lock();
-        let held = state.leading.as_ref()?.held.iter();
-        let mut all: Vec<_> = held.map(|(&id, held)| (held.deadline, id)).collect();
+        let tracked = state.leading.as_ref()?.tracked.iter();
+        let mut all: Vec<_> = tracked
+            .map(|(&id, tracked)| (tracked.deadline, id))
+            .collect();
         drop(state);
         all.sort_unstable();
         Some(all.into_iter().map(|(_, id)| id).collect())
     }
 
-    /// The commands that end at most `limit` leases that are over now. These leases count as ending.
-    pub(crate) fn over(&self, now: Duration, limit: usize) -> Option<Vec<LeaseExpiry>> {
+    /// Returns expiry commands for at most `limit` leases whose deadline has passed, and marks those leases as
+    /// expiring.
+    pub(crate) fn expired(&self, now: Duration, limit: usize) -> Option<Vec<LeaseExpiry>> {
         let mut state = self.state.lock();
         let leading = state.leading.as_mut()?;
-        let mut over = Vec::new();
-        while over.len() < limit
-            && let Some(&Reverse((at, id))) = leading.due.peek()
+        let mut expired = Vec::new();
+        while expired.len() < limit
+            && let Some(&Reverse((at, id))) = leading.expiry_heap.peek()
             && at <= now
         {
-            leading.due.pop();
-            let Some(held) = leading.held.get_mut(&id) else {
+            leading.expiry_heap.pop();
+            let Some(tracked) = leading.tracked.get_mut(&id) else {
                 continue;
             };
-            if held.deadline > now {
-                // It was kept alive.
-                leading.due.push(Reverse((held.deadline, id)));
+            if tracked.deadline > now {
+                // The lease was renewed.
+                leading.expiry_heap.push(Reverse((tracked.deadline, id)));
                 continue;
             }
-            held.is_ending = true;
-            over.push(LeaseExpiry {
+            tracked.is_expiring = true;
+            expired.push(LeaseExpiry {
                 id,
                 term: leading.term,
-                generation: held.generation,
+                generation: tracked.generation,
             });
-            leading.due.push(Reverse((now + AGAIN, id)));
+            leading
+                .expiry_heap
+                .push(Reverse((now + RETRY_INTERVAL, id)));
         }
-        Some(over)
+        Some(expired)
     }
 
-    /// At most `limit` checkpoints that are due, as ids and seconds left, and the term for the command to note them.
+    /// Returns the current term, and at most `limit` due checkpoints as pairs of lease ID and remaining seconds.
     pub(crate) fn checkpoints(
         &self,
         now: Duration,
@@ -283,27 +290,29 @@ impl Lessor {
     ) -> Option<(u64, Vec<(i64, i64)>)> {
         let mut state = self.state.lock();
         let leading = state.leading.as_mut()?;
-        let mut noted = Vec::new();
-        while noted.len() < limit
+        let mut checkpoints = Vec::new();
+        while checkpoints.len() < limit
             && let Some(&Reverse((at, id))) = leading.checkpoints.peek()
             && at <= now
         {
             leading.checkpoints.pop();
-            let Some(held) = leading.held.get_mut(&id) else {
+            let Some(tracked) = leading.tracked.get_mut(&id) else {
                 continue;
             };
-            leading.checkpoints.push(Reverse((now + CHECKPOINT, id)));
-            let left = held.deadline.saturating_sub(now);
-            // Rounded up, so that no lease loses time.
-            let left = i64::try_from(left.as_secs())
+            leading
+                .checkpoints
+                .push(Reverse((now + CHECKPOINT_INTERVAL, id)));
+            let remaining = tracked.deadline.saturating_sub(now);
+            // Round up, so that no lease loses time.
+            let remaining = i64::try_from(remaining.as_secs())
                 .unwrap_or(i64::MAX)
                 .saturating_add(1);
-            if !held.is_ending && held.clearing_since.is_none() && left < held.ttl {
-                held.is_noted = true;
-                noted.push((id, left));
+            if !tracked.is_expiring && tracked.clearing_since.is_none() && remaining < tracked.ttl {
+                tracked.has_checkpoint = true;
+                checkpoints.push((id, remaining));
             }
         }
-        Some((leading.term, noted))
+        Some((leading.term, checkpoints))
     }
 }
 
@@ -327,25 +336,22 @@ mod tests {
     }
 
     fn granted(id: i64, ttl: i64) -> LeaseChange {
-        let term = LeaseTtl {
+        let lease_ttl = LeaseTtl {
             ttl,
             ..LeaseTtl::default()
         };
-        LeaseChange::Granted {
-            id,
-            lease_ttl: term,
-        }
+        LeaseChange::Granted { id, lease_ttl }
     }
 
     fn leading(leases: &[(i64, i64)]) -> Lessor {
         let lessor = Lessor::new(at(1));
-        lessor.follow(Some(7), &Leases::default(), at(0));
+        lessor.set_leader_term(Some(7), &Leases::default(), at(0));
         let changes: Vec<_> = leases.iter().map(|&(id, ttl)| granted(id, ttl)).collect();
-        lessor.changed(&changes, at(0));
+        lessor.apply_changes(&changes, at(0));
         lessor
     }
 
-    /// Leases of a store.
+    /// Returns the lease table of a store with these leases.
     fn leased(leases: &[(i64, i64)]) -> Leases {
         let grants = leases.iter().map(|&(id, ttl)| Command {
             op: Some(Op::LeaseGrant(LeaseGrantRequest { ttl, id })),
@@ -371,68 +377,68 @@ mod tests {
         Renewal::Renewed { ttl }
     }
 
-    fn over(lessor: &Lessor, now: u64) -> Vec<i64> {
-        over_at_most(lessor, now, 100)
+    fn expired(lessor: &Lessor, now: u64) -> Vec<i64> {
+        expired_at_most(lessor, now, 100)
     }
 
-    fn over_at_most(lessor: &Lessor, now: u64, limit: usize) -> Vec<i64> {
-        let over = lessor.over(at(now), limit).unwrap();
-        assert!(over.iter().all(|expiry| expiry.term == 7));
-        over.iter().map(|expiry| expiry.id).collect()
+    fn expired_at_most(lessor: &Lessor, now: u64, limit: usize) -> Vec<i64> {
+        let expired = lessor.expired(at(now), limit).unwrap();
+        assert!(expired.iter().all(|expiry| expiry.term == 7));
+        expired.iter().map(|expiry| expiry.id).collect()
     }
 
     #[test]
     fn a_lease_expires_unless_it_is_kept_alive() {
         let lessor = leading(&[(1, 10), (2, 10)]);
         assert_eq!(lessor.renew(2, at(6)), renewed(10));
-        assert!(over(&lessor, 9).is_empty());
-        assert_eq!(over(&lessor, 10), [1]);
-        assert_eq!(over(&lessor, 15), [1], "nothing came of it: told again");
-        lessor.changed(&[LeaseChange::Revoked { id: 1 }], at(15));
+        assert!(expired(&lessor, 9).is_empty());
+        assert_eq!(expired(&lessor, 10), [1]);
+        assert_eq!(expired(&lessor, 15), [1], "the expiry is proposed again");
+        lessor.apply_changes(&[LeaseChange::Revoked { id: 1 }], at(15));
         assert_eq!(lessor.renew(1, at(15)), Renewal::Unknown);
-        assert_eq!(over(&lessor, 16), [2]);
+        assert_eq!(expired(&lessor, 16), [2]);
     }
 
     #[test]
-    fn an_ending_lease_cannot_be_kept_alive() {
+    fn an_expiring_lease_cannot_be_kept_alive() {
         let lessor = leading(&[(1, 10)]);
-        assert_eq!(over(&lessor, 11), [1]);
-        assert_eq!(lessor.renew(1, at(11)), Renewal::Ending);
-        assert_eq!(lessor.left(1, at(11)), Some(Duration::ZERO));
+        assert_eq!(expired(&lessor, 11), [1]);
+        assert_eq!(lessor.renew(1, at(11)), Renewal::Expiring);
+        assert_eq!(lessor.remaining(1, at(11)), Some(Duration::ZERO));
     }
 
     #[test]
-    fn a_follower_neither_ends_nor_renews_leases() {
+    fn a_follower_neither_expires_nor_renews_leases() {
         let lessor = leading(&[(1, 10)]);
-        lessor.follow(None, &Leases::default(), at(20));
-        assert_eq!(lessor.over(at(30), 100), None);
+        lessor.set_leader_term(None, &Leases::default(), at(20));
+        assert_eq!(lessor.expired(at(30), 100), None);
         assert_eq!(lessor.checkpoints(at(30), 100), None);
-        assert_eq!(lessor.renew(1, at(30)), Renewal::NotLeading);
+        assert_eq!(lessor.renew(1, at(30)), Renewal::NotLeader);
     }
 
     #[test]
-    fn a_leader_remembers_ending_leases_within_its_term() {
+    fn a_leader_remembers_expiring_leases_within_its_term() {
         let lessor = leading(&[]);
         let leases = leased(&[(1, 10), (2, 10)]);
-        lessor.follow(None, &leases, at(0));
-        lessor.follow(Some(7), &leases, at(0));
+        lessor.set_leader_term(None, &leases, at(0));
+        lessor.set_leader_term(Some(7), &leases, at(0));
         lessor.renew(2, at(5));
-        assert_eq!(over(&lessor, 11), [1]);
-        lessor.follow(None, &leases, at(11));
-        lessor.follow(Some(7), &leases, at(12));
-        assert_eq!(lessor.renew(1, at(12)), Renewal::Ending);
+        assert_eq!(expired(&lessor, 11), [1]);
+        lessor.set_leader_term(None, &leases, at(11));
+        lessor.set_leader_term(Some(7), &leases, at(12));
+        assert_eq!(lessor.renew(1, at(12)), Renewal::Expiring);
         assert_eq!(lessor.renew(2, at(12)), renewed(10));
-        lessor.follow(Some(8), &leases, at(13));
-        assert_eq!(lessor.renew(1, at(13)), renewed(10), "void in another term");
+        lessor.set_leader_term(Some(8), &leases, at(13));
+        assert_eq!(lessor.renew(1, at(13)), renewed(10), "reset in a new term");
     }
 
     #[test]
-    fn the_number_of_leases_that_end_at_once_is_limited() {
+    fn the_number_of_expiries_per_check_is_limited() {
         let leases: Vec<_> = (1..=10).map(|id| (id, 5)).collect();
         let lessor = leading(&leases);
-        assert_eq!(over_at_most(&lessor, 6, 4), [1, 2, 3, 4]);
-        assert_eq!(over(&lessor, 6), [5, 6, 7, 8, 9, 10]);
-        assert!(over(&lessor, 6).is_empty());
+        assert_eq!(expired_at_most(&lessor, 6, 4), [1, 2, 3, 4]);
+        assert_eq!(expired(&lessor, 6), [5, 6, 7, 8, 9, 10]);
+        assert!(expired(&lessor, 6).is_empty());
     }
 
     #[test]
@@ -440,22 +446,16 @@ mod tests {
         let lessor = leading(&[(1, 1_000), (2, 300)]);
         assert!(lessor.checkpoints(at(299), 9).unwrap().1.is_empty());
         assert_eq!(lessor.checkpoints(at(400), 9).unwrap().1, [(1, 601)]);
-        // True as soon as the checkpoint is on its way to the log.
+        // This holds as soon as the checkpoint is in flight.
         let ttl = 1_000;
         assert_eq!(lessor.renew(1, at(401)), Renewal::Checkpointed);
         assert_eq!(lessor.checkpoints_to_clear(&[1, 2], at(401)), [1]);
         assert!(lessor.checkpoints_to_clear(&[1, 2], at(402)).is_empty());
-        let term = LeaseTtl {
+        let lease_ttl = LeaseTtl {
             ttl,
             ..LeaseTtl::default()
         };
-        lessor.changed(
-            &[LeaseChange::Checkpointed {
-                id: 1,
-                lease_ttl: term,
-            }],
-            at(402),
-        );
+        lessor.apply_changes(&[LeaseChange::Checkpointed { id: 1, lease_ttl }], at(402));
         assert_eq!(lessor.renew(1, at(403)), renewed(1_000));
         assert_eq!(lessor.checkpoints(at(700), 9).unwrap().1, [(1, 704)]);
     }
@@ -469,14 +469,14 @@ mod tests {
     }
 
     #[test]
-    fn leases_that_end_early_do_not_pile_up_in_memory() {
+    fn revoked_leases_do_not_accumulate_in_the_heaps() {
         let lessor = leading(&[]);
         for id in 0..10_000 {
-            lessor.changed(&[granted(id, 1_000)], at(0));
-            lessor.changed(&[LeaseChange::Revoked { id }], at(0));
+            lessor.apply_changes(&[granted(id, 1_000)], at(0));
+            lessor.apply_changes(&[LeaseChange::Revoked { id }], at(0));
         }
         let state = lessor.state.lock();
         let leading = state.leading.as_ref().unwrap();
-        assert!(leading.due.len() <= 1025 && leading.checkpoints.len() <= 1025);
+        assert!(leading.expiry_heap.len() <= 1025 && leading.checkpoints.len() <= 1025);
     }
 }

@@ -58,20 +58,21 @@
 //! - `rocksdb` (default): the on-disk engine. Without it, only [`Builder::in_memory`] works, and no C++ is compiled.
 
 mod api;
-pub mod auth;
-pub mod backup;
-pub mod bootstrap;
-pub mod lease;
-pub mod membership;
-pub mod metrics;
-pub mod raft;
-pub mod runtime;
-pub mod storage;
-pub mod transport;
-pub mod types;
-pub mod validation;
-pub mod version;
-pub mod watch;
+mod auth;
+mod backup;
+mod bootstrap;
+pub mod internal;
+mod lease;
+mod membership;
+mod metrics;
+mod raft;
+mod runtime;
+mod storage;
+mod transport;
+mod types;
+mod validation;
+mod version;
+mod watch;
 
 pub use api::{
     Builder, Compare, Error, ErrorKind, Event, KeyValue, Keys, LeaseId, Member, MemberId, Op,

@@ -5,42 +5,42 @@ use std::time::Duration;
 
 use holdfast_state::{CommandResponse, RequestError};
 
-/// Why a call has no answer. Callers that retry must know whether a write may have happened.
+/// The error of a request to the node. Each variant states whether a write may have happened, for callers that retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
-    /// Carried through the log and refused there: nothing was changed.
+pub enum NodeError {
+    /// The command was committed, but rejected when it was applied. Nothing changed.
     #[error(transparent)]
-    Refused(#[from] RequestError),
-    /// Too many requests are waiting already; it was not proposed.
-    #[error("too many requests are waiting")]
+    Rejected(#[from] RequestError),
+    /// Too many requests are queued. The request was not proposed.
+    #[error("too many requests are queued")]
     TooManyRequests,
-    /// No room in the database or on the disk; it was not proposed.
+    /// The database is over its quota, or the disk is full. The request was not proposed.
     #[error("no space for more data")]
     NoSpace,
-    /// Some members run a version that does not know such a request yet; it was not proposed.
-    #[error("some members run a version that does not know this request yet")]
-    NotKnownToAll,
-    /// Larger than the configured limit; it was not proposed.
+    /// Some members run a version that does not support this request. It was not proposed.
+    #[error("some members run a version that does not support this request")]
+    UnsupportedByCluster,
+    /// The request exceeds the configured limit. It was not proposed.
     #[error("the request is too large")]
     TooLarge,
-    /// No leader is known; it was not proposed.
+    /// No leader is known. The request was not proposed.
     #[error("no leader")]
     NoLeader,
-    /// Leadership changed under it: a write may or may not happen.
+    /// The leader changed during the request. A write may still be applied.
     #[error("the leader changed")]
     LeaderChanged,
-    /// The node is stopping: a write may or may not happen.
+    /// The node is stopping. A write may still be applied.
     #[error("the node is stopping")]
     Stopped,
-    /// No answer in time: a write may or may not happen.
+    /// The request timed out. A write may still be applied.
     #[error("timed out")]
     Timeout,
-    /// The node's own state cannot be read; the log says why.
+    /// The local state cannot be read. The cause is logged.
     #[error("the store failed: {0}")]
     Store(Arc<str>),
 }
 
-impl CallError {
+impl NodeError {
     /// The response does not match its command, which is a bug in the state machine.
     pub(crate) fn unexpected_response() -> Self {
         const MESSAGE: &str = "a command returned a response of the wrong type";
@@ -49,111 +49,111 @@ impl CallError {
     }
 }
 
-/// Why leadership was not moved.
+/// Why a leadership transfer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum MoveError {
-    /// This member does not lead.
+pub enum TransferLeaderError {
+    /// This member is not the leader.
     #[error("not the leader")]
     NotLeader,
-    /// The target is no voter.
-    #[error("no voting member to move leadership to")]
-    BadTarget,
-    /// The target did not take over in time.
-    #[error("the move took too long")]
-    TooSlow,
+    /// The transferee is not a voter.
+    #[error("the transferee is not a voting member")]
+    BadTransferee,
+    /// The transferee was not elected in time.
+    #[error("the leadership transfer timed out")]
+    Timeout,
 }
 
 /// The outcome of a proposal.
-pub(crate) struct Proposed {
-    pub(crate) result: Result<CommandResponse, CallError>,
-    /// Waiting, committing, applying.
+pub(crate) struct ProposalResult {
+    pub(crate) result: Result<CommandResponse, NodeError>,
+    /// The time spent queued, committing and applying.
     pub(crate) stages: [Duration; 3],
 }
 
 /// The status of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// This member.
+    /// The local member ID.
     pub member_id: u64,
-    /// The leader, 0 if none is known.
+    /// The leader's ID, or 0 if unknown.
     pub leader: u64,
-    /// Whether this member leads.
+    /// Whether this member is the leader.
     pub is_leader: bool,
     /// Whether a leader is known.
     pub has_leader: bool,
-    /// Whether this member does not vote.
+    /// Whether this member is a learner.
     pub is_learner: bool,
     /// The current term.
     pub term: u64,
-    /// The newest entry in the log.
+    /// The last index in the log.
     pub last_index: u64,
-    /// The newest entry known to be committed.
+    /// The commit index.
     pub committed_index: u64,
-    /// The newest entry applied.
+    /// The applied index.
     pub applied_index: u64,
-    /// How often a leader appeared since the start.
+    /// The number of leader changes seen since startup.
     pub leader_changes: u64,
-    /// Commands that were refused before they reached the log, or whose outcome is unknown.
+    /// The number of commands that were rejected before they reached the log, or whose outcome is unknown.
     pub failed_proposals: u64,
-    /// Commands that wait for their turn or their answer.
+    /// The number of commands that are queued or await a response.
     pub pending_proposals: usize,
-    /// Commands applied since the start.
+    /// The number of commands applied since startup.
     pub applied_commands: u64,
 }
 
-/// How another member is, as far as this one sees it.
+/// The status of a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerStatus {
-    /// The member's id.
+    /// The member ID.
     pub id: u64,
-    /// Whether there is a connection to it.
+    /// Whether the peer is connected.
     pub is_connected: bool,
-    /// For how long without a break.
+    /// How long it has been connected without interruption.
     pub connected_for: Duration,
-    /// The newest entry that it is known to have; only a leader knows.
+    /// The highest index known to be replicated to it. Only the leader knows this.
     pub matched_index: u64,
 }
 
-/// The cluster as its leader sees it.
+/// The leader's view of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SeenByLeader {
-    /// Who leads.
+pub struct LeaderView {
+    /// The leader's ID.
     pub leader: u64,
-    /// Its newest entry.
+    /// The last index in the leader's log.
     pub last_index: u64,
-    /// The others; empty means that nothing is known of them.
+    /// The other members. Empty if their status is unknown.
     pub peers: Vec<PeerStatus>,
 }
 
-/// The outcome of a request to keep a lease alive.
+/// The result of a lease keep-alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Renewed {
-    /// Its seconds to live from now on; 0 if there is no such lease.
+pub enum KeepAliveResult {
+    /// The lease's new TTL in seconds, or 0 if it does not exist.
     Ttl(i64),
-    /// The outcome depends on a command that is not applied yet: the lease's expiry, or the clearing of its checkpoint.
-    /// The caller should ask again.
+    /// The result depends on a command that is not applied yet: the lease's expiry, or the clearing of its checkpoint.
+    /// The caller should retry.
     Pending,
 }
 
-/// What is left of a lease.
+/// The granted and remaining TTL of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaseLeft {
-    /// Its seconds to live, as granted.
-    pub granted: i64,
-    /// What is left of them.
-    pub left: Duration,
+pub struct LeaseTtlStatus {
+    /// The granted TTL in seconds.
+    pub granted_ttl: i64,
+    /// The remaining TTL.
+    pub remaining: Duration,
 }
 
-/// An error and what caused it, as one line.
+/// Formats an error and its sources as one line.
 pub fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
+    let mut message = error.to_string();
     let mut source = error.source();
     while let Some(error) = source {
-        text.push_str(": ");
-        text.push_str(&error.to_string());
+        message.push_str(": ");
+        message.push_str(&error.to_string());
         source = error.source();
     }
-    text
+    message
 }

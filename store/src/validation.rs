@@ -1,4 +1,4 @@
-//! Checks a request by itself, with the rules that etcd checks before consensus.
+//! Stateless request validation, with the rules that etcd checks before proposing.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
@@ -45,7 +45,8 @@ pub enum InvalidRequest {
     DuplicateKey,
 }
 
-/// How many keys a transaction may look at. It takes about a second, and no other write is applied meanwhile.
+/// The maximum number of keys that a transaction may scan. That takes about a second, during which no other write is
+/// applied.
 pub const MAX_TXN_KEYS: u64 = 10_000_000;
 
 /// Checks a range, alone or within a transaction.
@@ -57,8 +58,8 @@ pub fn range(request: &RangeRequest) -> Result<(), InvalidRequest> {
     Ok(())
 }
 
-/// Checks a range that is answered as a stream. The only order allowed is that of the keys, whether or not the request
-/// asks for it. A target without an order is accepted, as in etcd.
+/// Checks a streamed range. Only key order is allowed, whether explicit or implicit. As in etcd, a sort target without
+/// an order is accepted.
 pub fn range_stream(request: &RangeRequest) -> Result<(), InvalidRequest> {
     if request.key.is_empty() {
         return Err(InvalidRequest::EmptyKey);
@@ -84,7 +85,7 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), InvalidRequest> {
     }
 }
 
-/// The order that is asked for, if it and its target exist.
+/// Returns the requested sort order, if both order and target are valid.
 fn sort_order(request: &RangeRequest) -> Result<SortOrder, InvalidRequest> {
     SortTarget::try_from(request.sort_target).map_err(|_| InvalidRequest::InvalidSortOption)?;
     SortOrder::try_from(request.sort_order).map_err(|_| InvalidRequest::InvalidSortOption)
@@ -113,8 +114,8 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), InvalidRequest> 
     }
 }
 
-/// Checks how long a write would be in etcd's log, to the byte: the request and its length after a tag of one byte,
-/// and, after a tag of two, a header with the request's id. The id begins with the end of the member's id.
+/// Checks the exact size that a write would have in etcd's log: a one-byte tag, the length and the request, then a
+/// two-byte tag and a header with the request ID. That ID starts with the low bits of the member ID.
 pub fn size(request: usize, member_id: u64, limit: usize) -> Result<(), InvalidRequest> {
     let id = member_id << 48 | 1 << 47;
     let header = 1 + encoded_len_varint(id);
@@ -134,23 +135,24 @@ pub fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), InvalidRequest> {
     Ok(())
 }
 
-/// Whether all operations of a transaction are ranges, so that it needs no place in the log.
+/// Returns whether all operations of a transaction are ranges, so that it need not be proposed.
 pub fn is_read_only(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
 }
 
-/// Whether all ranges of a read-only transaction are serializable; true if there is none.
+/// Returns whether all ranges of a read-only transaction are serializable. This is true if there are none.
 pub fn is_serializable(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
 }
 
-/// How deep transactions may be nested. The decoder reads 100 levels of messages, a transaction takes two, and
-/// the log wraps it in two more: what gets into the log must be readable there on every member, for ever.
+/// The maximum nesting depth of transactions. The decoder allows 100 levels of messages, each transaction takes two,
+/// and the log adds two more. Every logged entry must remain decodable on every member.
 const MAX_DEPTH: usize = 32;
 
-/// Whether a transaction is nested too deeply to be decoded from the log. This is cheap enough for every proposal.
+/// Returns whether a transaction is nested too deeply to be decoded from the log. This is cheap enough for every
+/// proposal.
 pub(crate) fn is_too_deep(request: &TxnRequest) -> bool {
     fn exceeds(request: &TxnRequest, depth: usize) -> bool {
         let mut ops = request.success.iter().chain(&request.failure);
@@ -159,11 +161,12 @@ pub(crate) fn is_too_deep(request: &TxnRequest) -> bool {
     exceeds(request, MAX_DEPTH)
 }
 
-/// How many operations a transaction may have. An operation in nested transactions counts once for each of them: the
-/// encoder looks at it that often, on the thread that all writes share.
+/// The maximum number of operations in a transaction, weighted by nesting depth. The encoder visits an operation once
+/// per level, on the thread that all writes share.
 const MAX_WORK: usize = 500_000;
 
-/// Checks all operations. A nested transaction may only use what the outer one leaves of `max_ops`, so nesting ends.
+/// Checks all operations. A nested transaction may use only what the outer one leaves of `max_ops`, which bounds
+/// nesting.
 fn operations(
     request: &TxnRequest,
     max_ops: usize,
@@ -182,7 +185,7 @@ fn operations(
         .len()
         .max(request.success.len())
         .max(request.failure.len());
-    let Some(left) = max_ops.checked_sub(longest) else {
+    let Some(remaining) = max_ops.checked_sub(longest) else {
         return Err(InvalidRequest::TooManyOps);
     };
     if request.compare.iter().any(|compare| compare.key.is_empty()) {
@@ -193,7 +196,7 @@ fn operations(
             Some(Request::RequestRange(request)) => range(request)?,
             Some(Request::RequestPut(request)) => put(request)?,
             Some(Request::RequestDeleteRange(request)) => delete_range(request)?,
-            Some(Request::RequestTxn(request)) => operations(request, left, deeper, work)?,
+            Some(Request::RequestTxn(request)) => operations(request, remaining, deeper, work)?,
             None => return Err(InvalidRequest::EmptyOp),
         }
     }
@@ -207,8 +210,8 @@ struct Writes<'a> {
     deletes: Deletes<'a>,
 }
 
-/// Keys that are deleted: single ones, and disjoint half-open intervals by their start. A binary search keeps
-/// the check of a hostile transaction from taking quadratic time.
+/// Deleted keys: single keys, and disjoint half-open intervals by their start. Binary search keeps the check of a
+/// hostile transaction from taking quadratic time.
 #[derive(Default)]
 struct Deletes<'a> {
     keys: HashSet<&'a [u8]>,
@@ -259,7 +262,7 @@ impl<'a> Deletes<'a> {
         self.keys.len() + self.ranges.len()
     }
 
-    /// Moves the smaller part: otherwise each of many levels would move everything again.
+    /// Merges the smaller set into the larger. Otherwise every nesting level would move everything again.
     fn append(&mut self, mut other: Self) {
         if other.len() > self.len() {
             std::mem::swap(self, &mut other);
@@ -271,7 +274,7 @@ impl<'a> Deletes<'a> {
     }
 }
 
-/// Puts one set into another. The smaller one moves, as in [`Deletes::append`].
+/// Merges two sets by moving the smaller one, as in [`Deletes::append`].
 fn merge<'a>(into: &mut HashSet<&'a [u8]>, mut other: HashSet<&'a [u8]>) {
     if other.len() > into.len() {
         std::mem::swap(into, &mut other);
@@ -388,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_keys_are_refused_everywhere() {
+    fn empty_keys_are_rejected_everywhere() {
         assert_eq!(
             range(&RangeRequest::default()),
             Err(InvalidRequest::EmptyKey)
@@ -519,11 +522,11 @@ mod tests {
 
     #[test]
     fn the_size_of_a_write_is_measured_as_in_etcd() {
-        // Ids of ten, nine and seven bytes.
-        for (member_id, beside) in [(0xffff, 18), (0x7fff, 17), (0x10000, 15)] {
+        // Request IDs of ten, nine and seven bytes.
+        for (member_id, overhead) in [(0xffff, 18), (0x7fff, 17), (0x10000, 15)] {
             let limit = 1_572_864;
-            assert_eq!(size(limit - beside, member_id, limit), Ok(()));
-            let beyond = limit - beside + 1;
+            assert_eq!(size(limit - overhead, member_id, limit), Ok(()));
+            let beyond = limit - overhead + 1;
             assert_eq!(
                 size(beyond, member_id, limit),
                 Err(InvalidRequest::TooLarge)

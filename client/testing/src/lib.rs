@@ -11,8 +11,8 @@ use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
 use holdfast_server::Running;
 use holdfast_server::cli::parse_config;
 use holdfast_server::config::Config;
-use holdfast_store::raft::node::Call;
-use holdfast_store::types::CallError;
+use holdfast_store::internal::raft::node::RequestContext;
+use holdfast_store::internal::types::NodeError;
 
 /// The timeout for all operations. Only a severely overloaded machine reaches it.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ impl Server {
             let running = holdfast_server::start(config()).unwrap_or_else(|error| {
                 panic!(
                     "failed to start the server: {}",
-                    holdfast_store::types::error_chain(&error)
+                    holdfast_store::internal::types::error_chain(&error)
                 )
             });
             async {
@@ -112,10 +112,10 @@ impl Server {
             revision,
             physical: false,
         });
-        let call = Call::new(TIMEOUT);
+        let call = RequestContext::new(TIMEOUT);
         match block_on_thread(|| node.propose(&call, request)) {
             // The request is rejected if nothing was written since the last compaction.
-            Ok(_) | Err(CallError::Refused(_)) => {}
+            Ok(_) | Err(NodeError::Rejected(_)) => {}
             Err(error) => panic!("failed to compact: {error}"),
         }
     }

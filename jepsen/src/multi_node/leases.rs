@@ -9,8 +9,8 @@ use std::time::Duration;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::LeaseGrantRequest;
 use holdfast_state::CommandResponse;
-use holdfast_store::raft::node::{Call, Node};
-use holdfast_store::types::Renewed;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::internal::types::KeepAliveResult;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -93,7 +93,7 @@ pub(super) async fn run_client(node: Node, shared: Arc<Shared>, leases: Arc<Leas
     while !*shared.is_over.lock() {
         Simulation::sleep(Duration::from_millis(rng.random_range(10..600))).await;
         let newest = leases.newest();
-        let call = Call::new(Duration::from_millis(1 << rng.random_range(7..13)));
+        let call = RequestContext::new(Duration::from_millis(1 << rng.random_range(7..13)));
         let done = if newest.is_empty() || rng.random_ratio(1, 6) {
             grant(
                 &node,
@@ -120,7 +120,7 @@ pub(super) async fn run_client(node: Node, shared: Arc<Shared>, leases: Arc<Leas
 
 pub(super) async fn grant(
     node: &Node,
-    call: &Call,
+    call: &RequestContext,
     leases: &Leases,
     id: i64,
     ttl: i64,
@@ -136,17 +136,17 @@ pub(super) async fn grant(
 
 pub(super) async fn keep_alive(
     node: &Node,
-    call: &Call,
+    call: &RequestContext,
     leases: &Leases,
     id: i64,
 ) -> Result<(), Violation> {
     let invoked = now();
     match node.keep_alive(call, vec![id]).await.as_deref() {
-        Ok([Renewed::Ttl(0)]) => {
+        Ok([KeepAliveResult::Ttl(0)]) => {
             leases.expired.fetch_add(1, Ordering::Relaxed);
             leases.observe_expired(id, now())
         }
-        Ok([Renewed::Ttl(ttl)]) => {
+        Ok([KeepAliveResult::Ttl(ttl)]) => {
             leases.renewed.fetch_add(1, Ordering::Relaxed);
             leases.observe_alive(id, invoked, *ttl)
         }

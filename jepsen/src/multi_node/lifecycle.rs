@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use holdfast_state::types::feature_level;
-use holdfast_store::raft::Beginning;
-use holdfast_store::raft::node::Node;
-use holdfast_store::storage::data_dir::Starts;
-use holdfast_store::storage::peer_progress::Memory;
-use holdfast_store::transport::Inbound;
-use holdfast_store::transport::handshake::Greeter;
+use holdfast_store::internal::raft::BootstrapMode;
+use holdfast_store::internal::raft::node::Node;
+use holdfast_store::internal::storage::data_dir::BootIds;
+use holdfast_store::internal::storage::peer_progress::PeerProgressStore;
+use holdfast_store::internal::transport::Inbound;
+use holdfast_store::internal::transport::handshake::Handshaker;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -138,13 +138,13 @@ impl World {
         let inbound: Arc<Inbound> = Arc::default();
         let newest = self.rng.next_u64();
         host.starts.insert(newest);
-        let starts = Starts {
+        let starts = BootIds {
             all: host.starts.clone(),
-            newest,
+            current: newest,
         };
-        let memory = Memory::open(Arc::new(host.memory.clone()));
+        let memory = PeerProgressStore::open(Arc::new(host.memory.clone()));
         let memory = Arc::new(memory.expect("the file is replaced atomically"));
-        let greeter = Greeter::new(host.id, starts, memory, &inbound);
+        let greeter = Handshaker::new(host.id, starts, memory, &inbound);
         let greeter = Arc::new(greeter);
         let quarantined = Arc::clone(&host.quarantined);
         let (log_options, store_options, mut settings) =
@@ -160,7 +160,7 @@ impl World {
             beginning: host
                 .initial_members
                 .clone()
-                .map_or(Beginning::Join, Beginning::New),
+                .map_or(BootstrapMode::Join, BootstrapMode::New),
             disk: environment::disk(host.disk.clone(), None, &Arc::<Syncs>::default()),
             engine: Arc::clone(&host.engine),
             log_options,

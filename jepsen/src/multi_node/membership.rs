@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_proto::command::member_change::{Add, Bootstrap, Change, Remove};
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::Members;
-use holdfast_store::raft::node::Call;
+use holdfast_store::internal::raft::node::RequestContext;
 use parking_lot::Mutex;
 use rand::RngExt;
 
@@ -146,7 +146,9 @@ impl World {
         let result = Arc::new(Mutex::new(None));
         let (change, sender) = (change.clone(), Arc::clone(&result));
         drop(self.simulation.spawn_in(group, async move {
-            let changed = node.change_members(&Call::new(CALL_TIMEOUT), change).await;
+            let changed = node
+                .change_members(&RequestContext::new(CALL_TIMEOUT), change)
+                .await;
             *sender.lock() = Some(changed.is_ok());
         }));
         while result.lock().is_none() && self.is_current_incarnation(host, group) {

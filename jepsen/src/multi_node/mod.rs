@@ -56,7 +56,7 @@ use holdfast_state::Reader;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
 use holdfast_state::wal::Wal;
-use holdfast_store::raft::node::Node;
+use holdfast_store::internal::raft::node::Node;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use holdfast_store::raft::node::{Call, Node};
-use holdfast_store::types::Renewed;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::internal::types::KeepAliveResult;
 
 use super::faults::Fault;
 use super::report::Plan;
@@ -68,17 +68,20 @@ impl World {
         self.run_for(Duration::from_millis(200))?;
         self.hosts[leader].tasks.slow_down(60_000, 0);
         self.spawn_client(leader, async move |node, _, _| {
-            drop(node.keep_alive(&Call::new(PAUSE), vec![long]).await);
+            drop(
+                node.keep_alive(&RequestContext::new(PAUSE), vec![long])
+                    .await,
+            );
             Ok(())
         });
         for _ in 0..3 {
             self.run_for(Duration::from_millis(100))?;
             self.spawn_client(leader, async move |node, _, _| {
                 let renewed = node
-                    .keep_alive(&Call::new(Duration::from_millis(50)), vec![short])
+                    .keep_alive(&RequestContext::new(Duration::from_millis(50)), vec![short])
                     .await;
                 match renewed.as_deref() {
-                    Ok([Renewed::Ttl(2)]) => Ok(()),
+                    Ok([KeepAliveResult::Ttl(2)]) => Ok(()),
                     _ => violation(format!(
                         "a keep-alive waits for another lease's checkpoint: {renewed:?}"
                     )),
@@ -99,7 +102,7 @@ impl World {
             for (op, ttl) in [(grant, 60), (revoke, 0)] {
                 let done = node.propose(&call, op).await;
                 let renewed = node.keep_alive(&call, vec![id]).await;
-                if !matches!(renewed.as_deref(), Ok([Renewed::Ttl(granted)]) if *granted == ttl) {
+                if !matches!(renewed.as_deref(), Ok([KeepAliveResult::Ttl(granted)]) if *granted == ttl) {
                     return violation(format!("after {done:?}, lease {id} got {renewed:?}"));
                 }
             }
@@ -116,9 +119,10 @@ impl World {
             leases::grant(&node, &call, &leases, lease, 1).await
         });
         self.run_for(Duration::from_millis(500))?;
-        let keep_alive = async move |node: Node, call: Call, leases: Arc<leases::Leases>| {
-            leases::keep_alive(&node, &call, &leases, lease).await
-        };
+        let keep_alive =
+            async move |node: Node, call: RequestContext, leases: Arc<leases::Leases>| {
+                leases::keep_alive(&node, &call, &leases, lease).await
+            };
         self.inject(Fault::Pause {
             host: leader,
             time: PAUSE,
@@ -140,7 +144,7 @@ impl World {
     fn spawn_client<F>(
         &self,
         host: usize,
-        request: impl FnOnce(Node, Call, Arc<leases::Leases>) -> F,
+        request: impl FnOnce(Node, RequestContext, Arc<leases::Leases>) -> F,
     ) where
         F: Future<Output = Result<(), Violation>> + Send + 'static,
     {
@@ -152,7 +156,7 @@ impl World {
         else {
             return;
         };
-        let call = Call::new(Duration::from_secs(1));
+        let call = RequestContext::new(Duration::from_secs(1));
         let future = request(node.clone(), call, Arc::clone(&self.leases));
         let shared = Arc::clone(&self.shared);
         drop(self.simulation.spawn_in(*group, async move {

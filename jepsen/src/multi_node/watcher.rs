@@ -11,8 +11,10 @@ use std::time::Duration;
 use holdfast_proto::etcd::etcdserverpb::WatchResponse;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
-use holdfast_store::raft::node::Node;
-use holdfast_store::watch::{Create, Events, Item, KeyRange, NoticeKind, Request, Stream, Taken};
+use holdfast_store::internal::raft::node::Node;
+use holdfast_store::internal::watch::{
+    Create, Events, Item, KeyRange, NoticeKind, Request, Stream, TakeResult,
+};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 use rand::RngExt;
@@ -77,7 +79,7 @@ enum Exit {
 
 fn create(stream: &Stream, cursor: &AtomicI64) {
     let start = cursor.load(Ordering::Relaxed) + 1;
-    let create = Create::plain(KeyRange::new(b"\0", b"\0"), start);
+    let create = Create::new(KeyRange::new(b"\0", b"\0"), start);
     stream.request(Request::Create(create));
 }
 
@@ -93,10 +95,10 @@ async fn follow(
     let mut items = VecDeque::new();
     loop {
         let taken = poll_fn(|context| match stream.take(&mut items, context.waker()) {
-            Taken::Nothing => Poll::Pending,
+            TakeResult::Nothing => Poll::Pending,
             taken => Poll::Ready(taken),
         });
-        if let Taken::End(_) = taken.await {
+        if let TakeResult::End(_) = taken.await {
             return Ok(Exit::Ended);
         }
         // Simulate a slow consumer.
@@ -126,7 +128,7 @@ async fn follow(
                         }
                         create(&stream, cursor);
                     }
-                    NoticeKind::Refused(_) | NoticeKind::Canceled | NoticeKind::Forbidden(_) => {
+                    NoticeKind::Rejected(_) | NoticeKind::Canceled | NoticeKind::Forbidden(_) => {
                         return Err(Violation(format!("a watcher received {notice:?}")));
                     }
                 },

@@ -16,8 +16,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{CommandResponse, Reader, Record, RequestError};
-use holdfast_store::raft::node::{Call, Node};
-use holdfast_store::types::CallError;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::internal::types::NodeError;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -195,22 +195,22 @@ impl Client {
                 Some(true)
             }
             Err(
-                CallError::Refused(_)
-                | CallError::TooManyRequests
-                | CallError::NotKnownToAll
-                | CallError::TooLarge
-                | CallError::NoSpace
-                | CallError::NoLeader,
+                NodeError::Rejected(_)
+                | NodeError::TooManyRequests
+                | NodeError::UnsupportedByCluster
+                | NodeError::TooLarge
+                | NodeError::NoSpace
+                | NodeError::NoLeader,
             ) => {
                 shared.complete(id, &operation, Outcome::Rejected);
                 Some(false)
             }
             // Indeterminate.
             Err(
-                CallError::LeaderChanged
-                | CallError::Stopped
-                | CallError::Timeout
-                | CallError::Store(_),
+                NodeError::LeaderChanged
+                | NodeError::Stopped
+                | NodeError::Timeout
+                | NodeError::Store(_),
             ) => None,
         }
     }
@@ -223,7 +223,7 @@ impl Client {
     }
 }
 
-async fn run(node: &Node, operation: &Operation, timeout: Duration) -> Result<Outcome, CallError> {
+async fn run(node: &Node, operation: &Operation, timeout: Duration) -> Result<Outcome, NodeError> {
     let op = match operation {
         Operation::Put { key, value } => Op::Put(put(key, value)),
         Operation::Delete { key } => Op::DeleteRange(delete(key)),
@@ -256,7 +256,7 @@ async fn run(node: &Node, operation: &Operation, timeout: Duration) -> Result<Ou
         }
         Operation::Get { key } => return read(node, key, timeout).await,
     };
-    let response = node.propose(&Call::new(timeout), op).await?;
+    let response = node.propose(&RequestContext::new(timeout), op).await?;
     let revision = |header: Option<ResponseHeader>| header.map_or(0, |header| header.revision);
     Ok(match response {
         CommandResponse::Put(put) => Outcome::Written {
@@ -302,19 +302,19 @@ fn request(request: Request) -> RequestOp {
     }
 }
 
-async fn read(node: &Node, key: &Bytes, timeout: Duration) -> Result<Outcome, CallError> {
-    node.read_barrier(&Call::new(timeout)).await?;
+async fn read(node: &Node, key: &Bytes, timeout: Duration) -> Result<Outcome, NodeError> {
+    node.read_barrier(&RequestContext::new(timeout)).await?;
     read_local(node, key)
 }
 
-fn read_local(node: &Node, key: &Bytes) -> Result<Outcome, CallError> {
+fn read_local(node: &Node, key: &Bytes) -> Result<Outcome, NodeError> {
     let view = node.reader().view();
     let request = RangeRequest {
         key: key.clone(),
         ..RangeRequest::default()
     };
     let found = node.reader().range(&view, &request);
-    let found = found.map_err(|error| CallError::Store(error.to_string().into()))??;
+    let found = found.map_err(|error| NodeError::Store(error.to_string().into()))??;
     Ok(Outcome::Read {
         revision: view.revision,
         found: found.records.first().map(version_of),
@@ -348,16 +348,16 @@ pub(crate) async fn compactor(node: Node, shared: Arc<Shared>, max_interval: Dur
             revision,
             physical: false,
         });
-        match node.propose(&Call::new(TIMEOUT), op).await {
+        match node.propose(&RequestContext::new(TIMEOUT), op).await {
             Ok(_) => {
                 let mut compacted = shared.compacted.lock();
                 *compacted = revision.max(*compacted);
             }
             // An indeterminate compaction in an earlier incarnation may have gone further.
-            Err(CallError::Refused(RequestError::Compacted { compacted, .. })) => {
+            Err(NodeError::Rejected(RequestError::Compacted { compacted, .. })) => {
                 *shared.compacted.lock() = compacted;
             }
-            Err(CallError::Refused(error)) => {
+            Err(NodeError::Rejected(error)) => {
                 let message = format!(
                     "a compaction at the visible revision {revision} was rejected: {error}"
                 );

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_store::runtime::{Clock, Exec, Work};
+use holdfast_store::internal::runtime::{BackgroundWorker, Clock, WorkerExecutor};
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -28,8 +28,8 @@ impl SimExec {
     }
 }
 
-impl Exec for SimExec {
-    fn start(&self, name: &'static str, worker: Box<dyn Work>) {
+impl WorkerExecutor for SimExec {
+    fn start(&self, name: &'static str, worker: Box<dyn BackgroundWorker>) {
         let max_delay_ms = match name {
             "wal" => Arc::clone(&self.max_log_delay_ms),
             "apply" => Arc::clone(&self.max_apply_delay_ms),
@@ -42,7 +42,7 @@ impl Exec for SimExec {
     fn join(&self) {}
 }
 
-async fn run(name: &'static str, worker: Box<dyn Work>, max_delay_ms: Arc<AtomicU64>) {
+async fn run(name: &'static str, worker: Box<dyn BackgroundWorker>, max_delay_ms: Arc<AtomicU64>) {
     let mut rng = Simulation::thread_rng();
     let worker = Arc::new(Mutex::new(worker));
     loop {

@@ -12,13 +12,13 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::WalFs;
 use holdfast_state::wal::{Recovered, Wal, WalError, WalOptions};
 use holdfast_state::{Reader, StateEngine, StateMachine, StoreError};
-use holdfast_store::metrics::Metrics;
-use holdfast_store::raft::node::Node;
-use holdfast_store::raft::{Beginning, NodeOptions, StartError};
-use holdfast_store::transport::handshake::Greeter;
-use holdfast_store::transport::{Inbound, Transport};
-use holdfast_store::watch::Hub;
-use holdfast_store::{raft, watch};
+use holdfast_store::internal::metrics::Metrics;
+use holdfast_store::internal::raft::node::Node;
+use holdfast_store::internal::raft::{BootstrapMode, NodeOptions, StartError};
+use holdfast_store::internal::transport::handshake::Handshaker;
+use holdfast_store::internal::transport::{Inbound, Transport};
+use holdfast_store::internal::watch::Hub;
+use holdfast_store::internal::{raft, watch};
 use parking_lot::Mutex;
 use rand::RngExt;
 
@@ -62,7 +62,7 @@ impl BootError {
                 | BootError::Start(
                     StartError::AheadOfLog { .. }
                         | StartError::BehindLog { .. }
-                        | StartError::OtherLog { .. }
+                        | StartError::LogMismatch { .. }
                 )
         )
     }
@@ -90,7 +90,7 @@ pub(crate) struct Settings {
 /// The components of a node.
 pub(crate) struct Parts {
     pub(crate) member: u64,
-    pub(crate) beginning: Beginning,
+    pub(crate) beginning: BootstrapMode,
     pub(crate) disk: Arc<dyn WalFs>,
     pub(crate) engine: Arc<MemoryEngine>,
     pub(crate) log_options: WalOptions,
@@ -100,7 +100,7 @@ pub(crate) struct Parts {
     pub(crate) settings: Settings,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) inbound: Arc<Inbound>,
-    pub(crate) greeter: Arc<Greeter>,
+    pub(crate) greeter: Arc<Handshaker>,
     pub(crate) on_quarantine: Box<dyn Fn(&str) + Send + Sync>,
     pub(crate) clock: VirtualClock,
     pub(crate) exec: SimExec,
@@ -157,16 +157,20 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         watch::Options::default(),
         clock.clone(),
     );
-    holdfast_store::runtime::Exec::start(&*exec, "hub", Box::new(hub_worker));
-    holdfast_store::runtime::Exec::start(&*exec, "catch-up", Box::new(catch_up));
+    holdfast_store::internal::runtime::WorkerExecutor::start(&*exec, "hub", Box::new(hub_worker));
+    holdfast_store::internal::runtime::WorkerExecutor::start(
+        &*exec,
+        "catch-up",
+        Box::new(catch_up),
+    );
     let options = NodeOptions {
         cluster_id: CLUSTER,
         member_id: parts.member,
-        boot: parts.settings.boot,
-        beginning: parts.beginning,
+        boot_count: parts.settings.boot,
+        bootstrap_mode: parts.beginning,
         transport: parts.transport,
         inbound: parts.inbound,
-        greeter: parts.greeter,
+        handshaker: parts.greeter,
         on_quarantine: parts.on_quarantine,
         on_members: Box::new(|_| {}),
         election_timeout: ELECTION_TIMEOUT,
@@ -174,12 +178,12 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         flush_log_bytes: parts.settings.flush_log_bytes,
         keep_log_bytes: parts.settings.keep_log_bytes,
         // Use small batches, so that some crashes hit the GC of compacted revisions.
-        sweep: holdfast_store::storage::gc::Options {
+        gc: holdfast_store::internal::storage::gc::Options {
             batch_limit: 7,
-            ..holdfast_store::storage::gc::Options::default()
+            ..holdfast_store::internal::storage::gc::Options::default()
         },
         auto_compaction: None,
-        compare_every: Some(Duration::from_secs(2)),
+        corruption_check_interval: Some(Duration::from_secs(2)),
         machine,
         log,
         log_worker,
@@ -187,7 +191,7 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         term,
         databases: Arc::default(),
         metrics: METRICS.with(Arc::clone),
-        admission: Arc::default(),
+        write_gate: Arc::default(),
         exec,
         clock,
     };

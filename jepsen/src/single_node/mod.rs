@@ -21,11 +21,11 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
 use holdfast_state::wal::Wal;
 use holdfast_state::{StateEngine, StateMachine, StoreError};
-use holdfast_store::raft::node::Node;
-use holdfast_store::storage::data_dir::Starts;
-use holdfast_store::storage::peer_progress::Memory;
-use holdfast_store::transport::Inbound;
-use holdfast_store::transport::handshake::Greeter;
+use holdfast_store::internal::raft::node::Node;
+use holdfast_store::internal::storage::data_dir::BootIds;
+use holdfast_store::internal::storage::peer_progress::PeerProgressStore;
+use holdfast_store::internal::transport::Inbound;
+use holdfast_store::internal::transport::handshake::Handshaker;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -374,19 +374,19 @@ impl World {
         }
         let inbound: Arc<Inbound> = Arc::default();
         // A single node performs no handshakes.
-        let memory =
-            Memory::open(Arc::new(SimFs::new(0))).expect("opening an empty directory succeeds");
-        let greeter = Greeter::new(MEMBER, Starts::default(), Arc::new(memory), &inbound);
+        let memory = PeerProgressStore::open(Arc::new(SimFs::new(0)))
+            .expect("opening an empty directory succeeds");
+        let greeter = Handshaker::new(MEMBER, BootIds::default(), Arc::new(memory), &inbound);
         let parts = sim_node::Parts {
             member: MEMBER,
-            beginning: holdfast_store::raft::Beginning::New([MEMBER].into()),
+            beginning: holdfast_store::internal::raft::BootstrapMode::New([MEMBER].into()),
             disk: environment::disk(self.disk.clone(), self.mutant, &self.syncs),
             engine: Arc::clone(&self.engine),
             log_options,
             store_options,
             max_feature_level: holdfast_state::FEATURE_LEVEL,
             settings,
-            transport: Arc::new(holdfast_store::transport::Alone),
+            transport: Arc::new(holdfast_store::internal::transport::SingleNodeTransport),
             inbound,
             greeter: Arc::new(greeter),
             on_quarantine: Box::new(|_| {}),

@@ -17,8 +17,8 @@ fn a_node_on_a_read_only_mount_reports_it_and_loses_no_data() -> anyhow::Result<
     config.seconds = 4;
     let (_, log) = run_expecting_pass(&config)?;
     for text in [
-        "the node stops: it cannot keep its promises any more",
-        "mounted read-only; mount it writable, or choose another folder",
+        "the node stops because of a fatal error",
+        "mounted read-only; mount it writable, or choose another directory",
     ] {
         ensure!(
             log.contains(text),

@@ -17,9 +17,9 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::{Access, has_no_password};
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{CommandResponse, RequestError};
-use holdfast_store::auth::{Caller, new_token};
-use holdfast_store::raft::node::Call;
-use holdfast_store::types::CallError;
+use holdfast_store::internal::auth::{Caller, new_token};
+use holdfast_store::internal::raft::node::RequestContext;
+use holdfast_store::internal::types::NodeError;
 
 use crate::authentication::{TokenProvider, unix_time};
 use crate::grpc::{Status, status};
@@ -175,8 +175,10 @@ pub(crate) async fn authenticate(
         let (token, hash) = new_token().ok_or(status::RNG_FAILURE)?;
         // Use a fresh timeout: waiting for password verification may have used up the request's.
         let timeout = service.member.config.request_timeout;
-        let call = Call::of(Caller::checked(&name, revision), timeout);
-        let login = Op::Login(holdfast_proto::command::Login { token: hash.into() });
+        let call = RequestContext::for_caller(Caller::authenticated(&name, revision), timeout);
+        let login = Op::Authenticate(holdfast_proto::command::Authenticate {
+            token_hash: hash.into(),
+        });
         match node.propose(&call, login).await {
             Ok(CommandResponse::Auth(mut header)) => {
                 fill_header(service, &mut header);
@@ -184,7 +186,7 @@ pub(crate) async fn authenticate(
             }
             Ok(_) => return Err(unexpected_response()),
             // The auth store has changed since the password was verified, so verify it again.
-            Err(CallError::Refused(RequestError::Denied(AuthError::OldRevision))) => {}
+            Err(NodeError::Rejected(RequestError::Denied(AuthError::OldRevision))) => {}
             Err(error) => return Err(error.into()),
         }
     }

@@ -5,7 +5,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
-use holdfast_store::membership;
+use holdfast_store::internal::membership;
 
 use crate::grpc::Status;
 use crate::service::{Context, Reply, Service};

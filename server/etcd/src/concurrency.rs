@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdfast_net::offload::{Offload, Wanted};
+use holdfast_net::offload::{CallerStatus, Offload};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -17,10 +17,12 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use holdfast_state::auth::Access;
 use holdfast_state::{CommandResponse, Record};
-use holdfast_store::auth::Caller;
-use holdfast_store::raft::node::{Call, Node};
-use holdfast_store::types::CallError;
-use holdfast_store::watch::{Create, End, KeyRange, Listener, Told, end_of_prefix};
+use holdfast_store::internal::auth::Caller;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::internal::types::NodeError;
+use holdfast_store::internal::watch::{
+    Create, End, KeyRange, LocalWatcher, WatchUpdate, end_of_prefix,
+};
 
 use crate::grpc::{Status, status};
 use crate::lease::grant_lease;
@@ -70,12 +72,12 @@ impl LocalClient {
         }
     }
 
-    fn call(&self) -> Call {
+    fn call(&self) -> RequestContext {
         let remaining = self
             .deadline
             .map(|deadline| deadline.saturating_duration_since(Instant::now()));
         let timeout = remaining.map_or(self.timeout, |remaining| remaining.min(self.timeout));
-        Call::of(self.caller.clone(), timeout)
+        RequestContext::for_caller(self.caller.clone(), timeout)
     }
 
     /// Performs a linearizable range read.
@@ -95,7 +97,7 @@ impl LocalClient {
             Ok(Ok(None)) => {
                 self.node.metrics().lock_queue_scans.inc();
                 let (reader, request) = (self.node.reader().clone(), request.clone());
-                let scan = move |_: &Wanted| {
+                let scan = move |_: &CallerStatus| {
                     let view = reader.view();
                     (view.revision, reader.range(&view, &request))
                 };
@@ -189,7 +191,7 @@ impl LocalClient {
 }
 
 /// Converts an error the way etcd's Lock and Election services pass it on.
-fn call_error(error: CallError) -> Status {
+fn call_error(error: NodeError) -> Status {
     status::as_unknown(&Status::from(error))
 }
 
@@ -270,7 +272,7 @@ pub(crate) fn is_delete(event: &Event) -> bool {
 
 /// A watcher on one range.
 pub(crate) struct Watcher {
-    listener: Listener,
+    listener: LocalWatcher,
     cluster_id: u64,
     member_id: u64,
 }
@@ -286,12 +288,12 @@ impl Watcher {
     pub(crate) fn new(client: &LocalClient, range: Option<KeyRange>, start_revision: i64) -> Self {
         let create = Create {
             caller: client.caller.clone(),
-            ..Create::plain(range, start_revision)
+            ..Create::new(range, start_revision)
         };
         let hub = client.node.hub();
         let identity = hub.identity();
         Self {
-            listener: Listener::new(hub, create),
+            listener: LocalWatcher::new(hub, create),
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,
         }
@@ -301,7 +303,7 @@ impl Watcher {
     pub(crate) async fn next(&mut self) -> Result<Option<EventBatch>, Status> {
         loop {
             match self.listener.next().await {
-                Ok(Told::Events {
+                Ok(WatchUpdate::Events {
                     revision,
                     term,
                     events,
@@ -314,10 +316,10 @@ impl Watcher {
                     };
                     return Ok(Some(EventBatch { header, events }));
                 }
-                Ok(Told::Progress(_)) => {}
-                Ok(Told::Compacted(_) | Told::Ended) => return Ok(None),
+                Ok(WatchUpdate::Progress(_)) => {}
+                Ok(WatchUpdate::Compacted(_) | WatchUpdate::Ended) => return Ok(None),
                 Err(End::Stopped) => return Err(status::STOPPED),
-                Err(End::Fault) => return Err(status::STORE_FAILURE),
+                Err(End::StoreFailed) => return Err(status::STORE_FAILURE),
             }
         }
     }

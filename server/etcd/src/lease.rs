@@ -16,9 +16,9 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
 use holdfast_state::lease::MAX_TTL;
-use holdfast_store::auth::Caller;
-use holdfast_store::raft::node::{Call, Node};
-use holdfast_store::types::{CallError, Renewed};
+use holdfast_store::internal::auth::Caller;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::internal::types::{KeepAliveResult, NodeError};
 use prost::Message as _;
 
 use crate::grpc::codec::InboundBody;
@@ -79,10 +79,10 @@ pub(crate) async fn time_to_live(
 ) -> Result<Reply, Status> {
     let node = &service.node;
     let id = request.id;
-    node.permit(&context.call, Access::Authenticated).await?;
+    node.authorize(&context.call, Access::Authenticated).await?;
     let lifetime = loop {
-        match node.lease_left(id).await {
-            Err(CallError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => {
+        match node.lease_time_to_live(id).await {
+            Err(NodeError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => {
                 tokio::time::sleep(NO_LEADER_RETRY_INTERVAL).await
             }
             response => break response?,
@@ -94,8 +94,8 @@ pub(crate) async fn time_to_live(
         ..LeaseTimeToLiveResponse::default()
     };
     if let Some(lifetime) = lifetime {
-        response.ttl = i64::try_from(lifetime.left.as_secs()).unwrap_or(i64::MAX);
-        response.granted_ttl = lifetime.granted;
+        response.ttl = i64::try_from(lifetime.remaining.as_secs()).unwrap_or(i64::MAX);
+        response.granted_ttl = lifetime.granted_ttl;
         if request.keys {
             // This member must catch up with what the leader had applied when it responded.
             node.read_barrier(&context.call).await?;
@@ -113,13 +113,13 @@ async fn attached_keys(
     id: i64,
 ) -> Result<Vec<Bytes>, Status> {
     let node = &service.node;
-    node.permit(&context.call, Access::LeaseKeys(id)).await?;
+    node.authorize(&context.call, Access::LeaseKeys(id)).await?;
     let keys = node.reader().leases().keys(id).unwrap_or_default();
     // A key may have been attached since the check above.
     let auth = &node.reader().view().auth;
     for key in &keys {
         context.guard.check_read(key, &[])?;
-        node.judge(&context.call.caller, Access::Read(key, &[]), auth)?;
+        node.authorize_local(&context.call.caller, Access::Read(key, &[]), auth)?;
     }
     Ok(keys)
 }
@@ -131,7 +131,7 @@ pub(crate) async fn leases(
     _: LeaseLeasesRequest,
 ) -> Result<Reply, Status> {
     let node = &service.node;
-    node.permit(&context.call, Access::ListLeases).await?;
+    node.authorize(&context.call, Access::ListLeases).await?;
     let leases = node.leases().into_iter().map(|id| LeaseStatus { id });
     let response = LeaseLeasesResponse {
         leases: leases.collect(),
@@ -143,7 +143,7 @@ pub(crate) async fn leases(
 /// Grants a lease, generating an ID if the request has none.
 pub(crate) async fn grant_lease(
     service: &Service,
-    call: &Call,
+    call: &RequestContext,
     mut request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
     if request.ttl > MAX_TTL {
@@ -237,7 +237,7 @@ where
                     };
                 }
                 let requests = std::mem::take(&mut this.requests);
-                let call = Call::of(this.caller.clone(), this.timeout);
+                let call = RequestContext::for_caller(this.caller.clone(), this.timeout);
                 this.batch = Some(Box::pin(renew_batch(this.node.clone(), call, requests)));
             }
             if let Some(batch) = &mut this.batch {
@@ -263,11 +263,12 @@ where
 /// Renews a batch of leases. Pending renewals are retried for at most [`MAX_BATCH_DELAY`].
 async fn renew_batch(
     node: Node,
-    call: Call,
+    call: RequestContext,
     requests: Vec<PendingKeepAlive>,
 ) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status> {
     for request in &requests {
-        node.permit(&call, Access::LeaseRenew(request.id)).await?;
+        node.authorize(&call, Access::LeaseRenew(request.id))
+            .await?;
     }
     let retry_deadline = Instant::now() + MAX_BATCH_DELAY;
     // Read the revision before the renewal, so that the lease is known to be alive at that revision.
@@ -277,7 +278,7 @@ async fn renew_batch(
     loop {
         let ids = unresolved.iter().map(|&index| requests[index].id).collect();
         for (&index, renewed) in unresolved.iter().zip(node.keep_alive(&call, ids).await?) {
-            if let Renewed::Ttl(ttl) = renewed {
+            if let KeepAliveResult::Ttl(ttl) = renewed {
                 ttls[index] = Some(ttl);
             }
         }

@@ -11,7 +11,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 use holdfast_state::Reader;
 use holdfast_state::mvcc::range::Selection;
-use holdfast_store::auth::registry_guard::{Enforcement, SIGNING_KEY, WatchRule};
+use holdfast_store::internal::auth::registry_guard::{Enforcement, SIGNING_KEY, WatchRule};
 
 use crate::grpc::{AuthRule, Rpc, Status, status};
 

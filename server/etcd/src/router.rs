@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_net::body::Body;
-use holdfast_net::listener::{Arriving, Peer, Serve};
-use holdfast_store::bootstrap::MemberHandle;
+use holdfast_net::listener::{Peer, RequestBody, Serve};
+use holdfast_store::internal::bootstrap::MemberHandle;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, Version};
 use tokio::sync::watch::Receiver;
@@ -76,13 +76,13 @@ impl Router {
     }
 
     /// Serves a non-gRPC request. The future is boxed to keep the tasks of gRPC streams small.
-    async fn serve_http(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
+    async fn serve_http(&self, peer: &Peer, request: Request<RequestBody>) -> Response<Body> {
         Box::pin(self.http.respond(&self.service, peer, request)).await
     }
 }
 
 impl Serve for Router {
-    async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
+    async fn respond(&self, peer: &Peer, request: Request<RequestBody>) -> Response<Body> {
         if is_grpc(&request) {
             dispatch(&self.service, peer, request.map(GrpcBody::Grpc)).await
         } else {
@@ -92,13 +92,13 @@ impl Serve for Router {
 }
 
 impl Serve for HttpOnlyRouter {
-    async fn respond(&self, peer: &Peer, request: Request<Arriving>) -> Response<Body> {
+    async fn respond(&self, peer: &Peer, request: Request<RequestBody>) -> Response<Body> {
         self.0.serve_http(peer, request).await
     }
 }
 
 /// Returns whether a request is gRPC: HTTP/2 with gRPC's content type, which may have a `+` or `;` suffix.
-fn is_grpc(request: &Request<Arriving>) -> bool {
+fn is_grpc(request: &Request<RequestBody>) -> bool {
     request.version() == Version::HTTP_2
         && request
             .headers()

@@ -15,9 +15,9 @@ use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use holdfast_store::auth::Caller;
-use holdfast_store::watch::{
-    Create, End, Events, Hub, Identity, Item, KeyRange, NoticeKind, Stream, Taken,
+use holdfast_store::internal::auth::Caller;
+use holdfast_store::internal::watch::{
+    Create, End, Events, Hub, Identity, Item, KeyRange, NoticeKind, Stream, TakeResult,
 };
 use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint};
@@ -103,15 +103,15 @@ where
 
     /// Reads requests while any are available and the hub accepts them.
     fn read(&mut self, context: &mut Context<'_>) -> Result<(), Status> {
-        while self.stream.takes_requests() {
+        while self.stream.accepts_requests() {
             match self.requests.poll_next::<WatchRequest>(context)? {
                 // An empty request is ignored.
                 Poll::Ready(Some(request)) => match request
                     .request_union
                     .map(|request| convert_request(request, &self.caller, self.guard.as_ref()))
                 {
-                    Some(holdfast_store::watch::Request::Progress)
-                        if self.stream.tell_progress(&mut self.items) => {}
+                    Some(holdfast_store::internal::watch::Request::Progress)
+                        if self.stream.try_notify_progress(&mut self.items) => {}
                     Some(request) => self.stream.request(request),
                     None => {}
                 },
@@ -195,7 +195,7 @@ where
             };
             done = 0;
             if bytes >= FRAME_BYTES {
-                return FRAME_BYTES + holdfast_store::watch::SHARED_BYTES;
+                return FRAME_BYTES + holdfast_store::internal::watch::SHARED_BYTES;
             }
         }
         bytes
@@ -223,11 +223,11 @@ where
                 this.stream.take(&mut this.items, context.waker()),
                 &this.failure,
             ) {
-                (Taken::Items, _) => continue,
+                (TakeResult::Items, _) => continue,
                 (_, Some(status)) => status.clone(),
-                (Taken::Nothing, None) => return Poll::Pending,
-                (Taken::End(End::Stopped), None) => status::STOPPED,
-                (Taken::End(End::Fault), None) => status::STORE_FAILURE,
+                (TakeResult::Nothing, None) => return Poll::Pending,
+                (TakeResult::End(End::Stopped), None) => status::STOPPED,
+                (TakeResult::End(End::StoreFailed), None) => status::STORE_FAILURE,
             };
             return Poll::Ready(Some(Err(status)));
         }
@@ -289,7 +289,10 @@ fn header(identity: &Identity, revision: i64, raft_term: u64) -> ResponseHeader 
 }
 
 /// Builds a response without events.
-fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> WatchResponse {
+fn response(
+    identity: &Identity,
+    notice: &holdfast_store::internal::watch::Notice,
+) -> WatchResponse {
     let mut response = WatchResponse {
         header: Some(header(identity, notice.revision, notice.term)),
         watch_id: notice.watch_id,
@@ -297,7 +300,7 @@ fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> Watc
     };
     match notice.kind {
         NoticeKind::Created => response.created = true,
-        NoticeKind::Refused(reason) => {
+        NoticeKind::Rejected(reason) => {
             response.created = true;
             response.canceled = true;
             response.cancel_reason = status::watch_rejected_reason(reason).to_owned();
@@ -320,8 +323,8 @@ fn convert_request(
     request: RequestUnion,
     caller: &Caller,
     guard: Option<&RegistryGuard>,
-) -> holdfast_store::watch::Request {
-    use holdfast_store::watch::Request;
+) -> holdfast_store::internal::watch::Request {
+    use holdfast_store::internal::watch::Request;
     match request {
         RequestUnion::CreateRequest(create) => {
             Request::Create(convert_create(&create, caller, guard))
@@ -343,11 +346,11 @@ fn convert_create(
         start_revision: create.start_revision,
         watch_id: create.watch_id,
         progress_notify: create.progress_notify,
-        without_puts: has_filter(FilterType::Noput),
-        without_deletes: has_filter(FilterType::Nodelete),
-        with_previous: create.prev_kv,
+        no_put: has_filter(FilterType::Noput),
+        no_delete: has_filter(FilterType::Nodelete),
+        prev_kv: create.prev_kv,
         fragment: create.fragment,
-        is_inside: false,
+        is_local: false,
         rule: guard
             .map(|guard| guard.watch_rule(&create.key, &create.range_end))
             .unwrap_or_default(),

@@ -1,13 +1,13 @@
-# What `kubectl get` prints of each kind: its columns, in upstream's order.
+# The columns that `kubectl get` prints for each kind, in upstream's order.
 #
-# A column has a name, a type (string if not given), a format, a priority (1 for `-o wide` only), a value, and what
-# stands in the cell if there is none: `or`, or else the empty value of the type. Its description is that of the field
-# that it is `about`, or `words`. A column that is only a name is one of the `common` ones.
+# A column has a name, a type (default: string), a format, a priority (1 for `-o wide` only), a value expression, and a
+# fallback for a missing value: `or`, or else the zero value of the type. Its description is taken from the OpenAPI
+# field named by `about`, or given literally in `words`. A bare name refers to one of the `common` columns.
 #
-# A value is paths with `|` between them, of which the first that has something counts, or a function over such paths;
-# table/functions.rs says which functions there are.
+# A value expression is a list of paths separated by `|`, of which the first non-empty one wins, or a function applied
+# to such lists. src/printers/functions.rs lists the functions.
 #
-# A row of a table may have conditions: `rowConditions` gives each with the value that brings it about.
+# `rowConditions` lists the conditions that a row can have, each with the value that triggers it.
 common:
   Name: {name: Name, format: name, value: .metadata.name, about: meta.v1.ObjectMeta.name}
   Age: {name: Age, value: age(.metadata.creationTimestamp), about: meta.v1.ObjectMeta.creationTimestamp}
@@ -23,7 +23,7 @@ common:
   ParamRef: {name: ParamRef, value: parameters(.spec.paramRef), or: <unset>, words: Where the policy's parameters are.}
 
 kinds:
-# The core.
+# Core group.
 - kind: Pod
   columns:
   - Name
@@ -251,7 +251,7 @@ kinds:
   - {name: Allowed Disruptions, type: integer, value: .status.disruptionsAllowed, words: How many pods may be disrupted now.}
   - Age
 
-# Networks.
+# Networking.
 - group: networking.k8s.io
   kind: Ingress
   columns:
@@ -294,7 +294,7 @@ kinds:
   - {name: Endpoints, value: 'firstThree(.endpoints[*].addresses[*])', or: <unset>, about: discovery.v1.EndpointSlice.endpoints}
   - Age
 
-# Who may do what, and who is who.
+# RBAC and certificates.
 - group: rbac.authorization.k8s.io
   kind: Role
   columns: [Name, Created At]
@@ -344,7 +344,7 @@ kinds:
   - {name: State, value: 'lastCondition(.status.conditions, Issued, Denied, Failed)', or: Pending, words: 'Pending, Issued, Denied or Failed.'}
   - {name: UnverifiedUserAnnotations, value: labels(.spec.unverifiedUserAnnotations), about: certificates.v1.PodCertificateRequestSpec.unverifiedUserAnnotations}
 
-# Leases, events and how the cluster is run.
+# Leases, events and cluster configuration.
 - group: coordination.k8s.io
   kind: Lease
   columns:
@@ -507,7 +507,7 @@ kinds:
   - {name: TimeAdded, value: since(.spec.taint.timeAdded), about: resource.v1.DeviceTaint.timeAdded}
   - Age
 
-# Admission and how the API grows.
+# Admission and API extensions.
 - group: admissionregistration.k8s.io
   kind: MutatingWebhookConfiguration
   columns: [Name, Webhooks, Age]

@@ -1,16 +1,15 @@
-# What objects get that nobody wrote into them. Each row names definitions (`io.k8s.api.` left out), and applies
-# wherever an object of that definition occurs. Rows go from top to bottom, so that a row sees what those above it have
-# set.
+# Defaulting rules. Each rule names schemas (without the `io.k8s.api.` prefix) and applies wherever an object of such a
+# schema occurs. Rules run from top to bottom, so a rule sees the defaults set by earlier ones.
 #
-#   at     definitions
-#   when   all of: `is` (a path has one of these values), `has` and `lacks` (a path is there, is not there)
-#   set    paths and their values; what is there already stays
+#   at     the schemas
+#   when   conditions that must all hold: `is` (a path has one of these values), `has` (it is set), `lacks` (it is unset)
+#   set    paths and their default values; existing values are kept
 #
-# What rows cannot say is code in src/defaults/rules.rs. Below, `created` says which kinds have their status replaced
-# when they are created, and by what.
+# Defaults that this table cannot express are in src/scheme/defaulting/. The `created` section lists the kinds whose status
+# is reset on create, and its initial value.
 
 defaults:
-  # Pods and what they are made of.
+  # Pods and their nested types.
   - at: [core.v1.Pod]
     set: {spec.enableServiceLinks: true}
   - at: [core.v1.PodSpec]
@@ -80,7 +79,7 @@ defaults:
     when: {is: {type: [LoadBalancer]}}
     set: {allocateLoadBalancerNodePorts: true}
 
-  # The rest of the core.
+  # Other core types.
   - at: [core.v1.NamespaceStatus]
     set: {phase: Active}
   - at: [core.v1.Secret]
@@ -112,7 +111,7 @@ defaults:
       podManagementPolicy: OrderedReady
       persistentVolumeClaimRetentionPolicy.whenDeleted: Retain
       persistentVolumeClaimRetentionPolicy.whenScaled: Retain
-  # Only who names no type gets its parameters.
+  # `rollingUpdate` is only defaulted if `type` is unset.
   - at: [apps.v1.StatefulSetUpdateStrategy]
     when: {lacks: [type]}
     set: {rollingUpdate: {}}
@@ -122,7 +121,7 @@ defaults:
     when: {is: {type: [RollingUpdate]}, has: [rollingUpdate]}
     set: {rollingUpdate.partition: 0, rollingUpdate.maxUnavailable: 1}
 
-  # Jobs; the template of a CronJob is none yet, so these rows are for the kind and not for its spec.
+  # Jobs. These rules target Job, not JobSpec, because they must not apply to a CronJob's template.
   - at: [batch.v1.Job]
     when: {lacks: [spec.completions, spec.parallelism]}
     set: {spec.completions: 1}
@@ -178,7 +177,7 @@ defaults:
   - at: [discovery.v1.EndpointPort]
     set: {name: "", protocol: TCP}
 
-  # Access.
+  # Authentication and authorization.
   - at: [rbac.v1.RoleRef]
     set: {apiGroup: rbac.authorization.k8s.io}
   - at: [rbac.v1.Subject]
@@ -234,7 +233,7 @@ defaults:
       seLinuxMount: false
       preventPodSchedulingIfMissing: false
 
-  # Scheduling and fairness.
+  # Scheduling and flow control.
   - at: [scheduling.v1.PriorityClass]
     set: {preemptionPolicy: PreemptLowerPriority}
   - at: [scheduling.v1beta1.PodGroupSpec, scheduling.v1alpha3.PodGroupSpec]
@@ -271,11 +270,11 @@ defaults:
   - at: [resource.v1.DeviceToleration, resource.v1beta2.DeviceToleration, resource.v1beta1.DeviceToleration]
     set: {operator: Equal}
 
-  # Custom kinds; the rest of what they get is code.
+  # CRDs. Their other defaults are in code.
   - at: [io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinitionSpec]
     set: {conversion: {strategy: None}}
 
-# Lists of resources in which amounts keep what is finer than a thousandth.
+# Types whose resource lists are not rounded to milli precision.
 unrounded:
   - node.v1.Overhead
   - resource.v1.CapacityRequirements

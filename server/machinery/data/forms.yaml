@@ -1,11 +1,11 @@
-# How Go's types write objects, by the name of the definition (`io.k8s.api.` left out): facts that the published schemas
-# do not say, taken from the field types and json tags of k8s.io/api 0.37 and its siblings.
+# The `omitempty` behaviour of upstream's Go types, by schema name (without the `io.k8s.api.` prefix). The published
+# schemas do not contain it; it comes from the field types and JSON tags of k8s.io/api 0.37 and related modules.
 #
-# An optional field whose value is empty ("", 0, false, [], {}) is not written, with these exceptions:
-#   kept     pointers, and lists that are written though empty: what is there stays, empty or not
-#   dropped  the opposite: though required, not written if empty
-#   objects  structs by value: written even if nobody gave them
-#   zeros    fields by value without `omitempty`: written even if nobody gave them
+# An optional field with an empty value ("", 0, false, [], {}) is omitted, with these exceptions:
+#   kept     pointers, and lists that are serialized even when empty: kept if present
+#   dropped  required fields that are nevertheless omitted when empty
+#   objects  non-pointer structs: serialized even if unset
+#   zeros    non-pointer fields without `omitempty`: serialized even if unset
 admissionregistration.v1.MatchResources: {kept: [matchPolicy]}
 admissionregistration.v1.MutatingAdmissionPolicy: {objects: [metadata, spec]}
 admissionregistration.v1.MutatingAdmissionPolicyBinding: {objects: [metadata, spec]}

@@ -1,5 +1,5 @@
-# The kinds that are served, in the order in which discovery names them: groups as upstream ranks them, within a group
-# the preferred version first, within a version by plural. README.md beside this file says where the rows come from.
+# The built-in resources, in discovery order: groups by upstream's priority, then the preferred version first, then by
+# plural name. See README.md for the sources.
 
 # The core group.
 - {kind: Binding, plural: bindings, verbs: [create]}
@@ -46,7 +46,7 @@
 - {group: apps, kind: ReplicaSet, plural: replicasets, shortNames: [rs], categories: [all], countsGenerations: true, selectable: [status.replicas], subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
 - {group: apps, kind: StatefulSet, plural: statefulsets, shortNames: [sts], categories: [all], countsGenerations: true, subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
 
-# The same objects as the core's events.
+# Shares its storage with core events.
 - {group: events.k8s.io, kind: Event, plural: events, shortNames: [ev], names: path, createsOnUpdate: true, ttl: 3600, storedAs: {group: "", version: v1}, selectable: [reason, regarding.apiVersion, regarding.fieldPath, regarding.kind, regarding.name, regarding.namespace, regarding.resourceVersion, regarding.uid, reportingController, type]}
 
 - {group: authentication.k8s.io, kind: SelfSubjectReview, plural: selfsubjectreviews, namespaced: false, verbs: [create]}

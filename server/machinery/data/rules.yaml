@@ -1,21 +1,21 @@
-# What fields must be to be stored: rows for the objects of each kind, and for parts that are in several kinds or often
-# in one. `status` behind a kind is for writes of the status alone, and `binding` likewise. Errors come in the order of
-# the rows, and their words are upstream's.
+# Validation rules. There is one rule set per kind, and one per type that several kinds share or that one kind uses
+# repeatedly. A `status` or `binding` suffix selects the rule set for that subresource. Errors are reported in rule
+# order, with upstream's messages.
 #
-#   at            the field, such as `spec.ports[].name`, or several with spaces between; if left out, the whole object.
-#                 `[]` is for each item of a list, `[key]` for one value of a map. A row skips a field that is not there,
-#                 unless it is `required`, or has a `!` behind it. In `a?.b`, it only looks at `b` if `a` is there
-#   when          all of: `is` and `not` (a field has one of these texts, or has none of them), `has` and `lacks` (it is
-#                 there, or is not)
-#   required      the field may not be empty
-#   forbidden     the field may not be there
-#   invalid       the field is wrong, because of `when`
-#   oneOf         the values that the field may have
-#   least, most   bounds of a number, or of the length of a list; `says` has the words if they are not the usual ones
-#   check         another part in this file, or a check in code: src/validate/checks.rs lists these
-#   immutable     the field may not change, which is looked at last; `forbidsChange` is the same with other words
+#   at            a path such as `spec.ports[].name`, or several separated by spaces; defaults to the whole object.
+#                 `[]` matches each list item and `[key]` one map entry. An unset field is skipped unless the rule is
+#                 `required` or the path ends with `!`. In `a?.b`, `b` is checked only if `a` is set
+#   when          conditions that must all hold: `is` and `not` (a field has one, or none, of these values), and `has`
+#                 and `lacks` (a field is set, or unset)
+#   required      the field must not be empty
+#   forbidden     the field must not be set
+#   invalid       the field is invalid if `when` holds
+#   oneOf         the supported values
+#   least, most   bounds of a number or of the length of a list; `says` overrides the default message
+#   check         another rule set in this file, or a function listed in src/validation/checks.rs
+#   immutable     the field cannot be updated, which is checked last; `forbidsChange` does the same with a custom message
 
-# Kinds that make pods.
+# Workloads.
 Pod:
   - {check: pod}
 Pod binding:
@@ -26,13 +26,13 @@ ReplicationController:
   - {at: spec.minReadySeconds spec.replicas, least: 0}
   - {at: spec.selector, required: ""}
   - {at: spec.template, required: ""}
-  - {at: spec, when: {has: [spec.template]}, check: labelsOfController}
+  - {at: spec, when: {has: [spec.template]}, check: controllerTemplateLabels}
   - {at: spec.template, check: template}
   - {at: spec.template.spec.restartPolicy, oneOf: [Always]}
   - {at: spec.template.spec.activeDeadlineSeconds, forbidden: activeDeadlineSeconds in ReplicationController is not Supported}
 ReplicationController status:
   - {at: status.replicas status.readyReplicas status.availableReplicas, least: 0}
-  - {check: counts}
+  - {check: replicaStatus}
 apps/ReplicaSet:
   - {at: spec.replicas spec.minReadySeconds, least: 0}
   - {at: spec, check: ReplicaSetSpec}
@@ -40,13 +40,13 @@ apps/ReplicaSet:
 apps/ReplicaSet status:
   - {at: status.replicas status.fullyLabeledReplicas status.readyReplicas status.availableReplicas, least: 0}
   - {at: status.observedGeneration, least: 0}
-  - {check: counts}
-# Upstream has the same rules and words for the specs of Deployments.
+  - {check: replicaStatus}
+# Upstream applies the same rules and messages to Deployment specs.
 ReplicaSetSpec:
   - {at: selector, required: ""}
   - {at: selector, check: selector}
   - {at: selector, when: {lacks: [selector.matchLabels, selector.matchExpressions]}, invalid: empty selector is invalid for deployment}
-  - {check: labelsOfTemplate}
+  - {check: templateLabels}
   - {at: template!, check: template}
   - {at: template.spec.restartPolicy, oneOf: [Always]}
   - {at: template.spec.activeDeadlineSeconds, forbidden: activeDeadlineSeconds in ReplicaSet is not Supported}
@@ -61,7 +61,7 @@ apps/Deployment:
 apps/Deployment status:
   - {at: status.observedGeneration status.replicas status.updatedReplicas status.readyReplicas, least: 0}
   - {at: status.availableReplicas status.unavailableReplicas status.collisionCount, least: 0}
-  - {check: counts}
+  - {check: replicaStatus}
 apps/StatefulSet:
   - {at: spec.replicas spec.minReadySeconds, least: 0}
   - {at: spec.persistentVolumeClaimRetentionPolicy.whenDeleted, oneOf: [Retain, Delete]}
@@ -70,31 +70,31 @@ apps/StatefulSet:
   - {at: spec.updateStrategy, when: {not: {spec.updateStrategy.type: ["", OnDelete, RollingUpdate]}}, invalid: must be 'RollingUpdate' or 'OnDelete'}
   - {at: spec.updateStrategy.rollingUpdate, when: {is: {spec.updateStrategy.type: [OnDelete]}}, invalid: only allowed for updateStrategy 'RollingUpdate'}
   - {at: spec.updateStrategy.rollingUpdate.partition, when: {is: {spec.updateStrategy.type: [RollingUpdate]}}, least: 0}
-  - {at: spec.updateStrategy.rollingUpdate.maxUnavailable, when: {is: {spec.updateStrategy.type: [RollingUpdate]}}, check: rollingSet}
+  - {at: spec.updateStrategy.rollingUpdate.maxUnavailable, when: {is: {spec.updateStrategy.type: [RollingUpdate]}}, check: rollingStatefulSet}
   - {at: spec.ordinals.start, least: 0}
   - {at: spec.selector, required: ""}
   - {at: spec.selector, check: selector}
   - {at: spec.selector, when: {lacks: [spec.selector.matchLabels, spec.selector.matchExpressions]}, invalid: empty selector is invalid for statefulset}
-  - {at: spec, check: labelsOfTemplate}
-  # Upstream checks no more of the template, because some of its volumes come from the claims.
-  - {at: spec.template, check: metadataOfTemplate}
+  - {at: spec, check: templateLabels}
+  # Upstream does not validate the rest of the template, because some of its volumes come from the claim templates.
+  - {at: spec.template, check: templateMetadata}
   - {at: spec.template.spec.restartPolicy, oneOf: [Always]}
   - {at: spec.template.spec.activeDeadlineSeconds, forbidden: activeDeadlineSeconds in StatefulSet is not Supported}
-  - {check: changeOfStatefulSet}
+  - {check: statefulSetUpdate}
 apps/StatefulSet status:
   - {at: status.replicas status.readyReplicas status.currentReplicas status.updatedReplicas status.availableReplicas, least: 0}
-  - {check: counts}
+  - {check: replicaStatus}
 apps/DaemonSet:
   - {at: spec.minReadySeconds spec.revisionHistoryLimit, least: 0}
-  - {at: spec, check: labelsOfTemplate}
+  - {at: spec, check: templateLabels}
   - {at: spec.selector, required: ""}
   - {at: spec.selector, check: selector}
   - {at: spec.selector, when: {lacks: [spec.selector.matchLabels, spec.selector.matchExpressions]}, invalid: empty selector is invalid for daemonset}
   - {at: spec.template!, check: template}
   - {at: spec.template.spec.restartPolicy, oneOf: [Always]}
   - {at: spec.template.spec.activeDeadlineSeconds, forbidden: activeDeadlineSeconds in DaemonSet is not Supported}
-  - {at: spec.updateStrategy, when: {not: {spec.updateStrategy.type: ["", OnDelete, RollingUpdate]}}, check: daemonStrategy}
-  - {at: spec.updateStrategy.rollingUpdate, when: {is: {spec.updateStrategy.type: [RollingUpdate]}}, check: rollingDaemons}
+  - {at: spec.updateStrategy, when: {not: {spec.updateStrategy.type: ["", OnDelete, RollingUpdate]}}, check: daemonSetStrategy}
+  - {at: spec.updateStrategy.rollingUpdate, when: {is: {spec.updateStrategy.type: [RollingUpdate]}}, check: rollingDaemonSet}
   - {at: spec.selector, immutable: true}
 apps/DaemonSet status:
   - {at: status.currentNumberScheduled status.numberMisscheduled status.desiredNumberScheduled, least: 0}
@@ -106,7 +106,7 @@ apps/ControllerRevision:
 batch/Job:
   - {at: spec, check: JobSpec}
   - {at: spec.selector, check: selector}
-  - {at: spec, when: {has: [spec.selector]}, check: labelsOfTemplate}
+  - {at: spec, when: {has: [spec.selector]}, check: templateLabels}
   - {check: job}
   - {at: spec.selector spec.completionMode spec.podFailurePolicy spec.backoffLimitPerIndex spec.managedBy spec.successPolicy, immutable: true}
 batch/Job status:
@@ -118,7 +118,7 @@ JobSpec:
   - {at: parallelism, when: {is: {completionMode: [Indexed]}}, most: 100000, says: must be less than or equal to 100000 when completion mode is Indexed}
   - {at: backoffLimitPerIndex maxFailedIndexes, when: {not: {completionMode: [Indexed]}}, invalid: requires indexed completion mode}
   - {at: template!, check: template}
-  - {check: endOfJob}
+  - {check: jobRestartPolicy}
   - {at: podReplacementPolicy, oneOf: [Failed, TerminatingOrFailed]}
 batch/CronJob:
   - {at: spec.startingDeadlineSeconds, least: 0}
@@ -130,11 +130,11 @@ batch/CronJob:
   - {at: spec.jobTemplate.spec.selector, invalid: "`selector` will be auto-generated"}
   - {check: cronJob}
 
-# How many pods there are, and how many must stay.
+# Autoscalers and disruption budgets.
 autoscaling/HorizontalPodAutoscaler:
   - {at: spec.minReplicas, least: 1}
   - {at: spec.scaleTargetRef.kind spec.scaleTargetRef.name, required: "", check: path}
-  - {at: spec, check: mostReplicas}
+  - {at: spec, check: maxReplicas}
   - {at: "spec.metrics[]", check: metric}
   - {at: spec.behavior.scaleUp spec.behavior.scaleDown, check: HPAScalingRules}
 autoscaling/HorizontalPodAutoscaler status:
@@ -161,11 +161,11 @@ policy/PodDisruptionBudget:
   - {at: spec.selector, check: selector}
   - {at: spec.unhealthyPodEvictionPolicy, oneOf: [AlwaysAllow, IfHealthyBudget]}
   - {at: spec, when: {has: [spec.minAvailable, spec.maxUnavailable]}, invalid: minAvailable and maxUnavailable cannot be both set}
-  - {at: spec.minAvailable spec.maxUnavailable, check: upToWhole}
+  - {at: spec.minAvailable spec.maxUnavailable, check: intOrPercent}
 policy/PodDisruptionBudget status:
   - {at: status.disruptionsAllowed status.currentHealthy status.desiredHealthy status.expectedPods, least: 0}
 
-# Pods and what they are made of; src/validate/pod.rs and container.rs look at these parts.
+# Pods. src/validation/pod.rs and container.rs invoke these rule sets.
 PodSpec:
   - {at: resources, check: resources}
   - {when: {has: [hostNetwork]}, check: hostNetwork}
@@ -177,7 +177,7 @@ PodSpec:
   - {check: dns}
   - {at: "readinessGates[].conditionType!", check: qualified}
   - {at: schedulingGates, check: schedulingGates}
-  - {at: topologySpreadConstraints, check: spreading}
+  - {at: topologySpreadConstraints, check: topologySpread}
   - {at: serviceAccountName nodeName, check: subdomain}
   - {at: activeDeadlineSeconds, least: 1, most: 2147483647}
   - {at: hostname subdomain, check: label}
@@ -185,11 +185,11 @@ PodSpec:
   - {at: "hostAliases[]", check: HostAlias}
   - {at: priorityClassName runtimeClassName, check: subdomain}
   - {at: preemptionPolicy, oneOf: [PreemptLowerPriority, Never]}
-  - {at: overhead, check: amountsOfContainer}
+  - {at: overhead, check: containerResources}
   - {at: os.name, oneOf: [linux, windows]}
 PodDNSConfig:
   - {at: nameservers, most: 3, says: must not have more than 3 nameservers}
-  - {at: "nameservers[]", check: address}
+  - {at: "nameservers[]", check: ip}
   - {at: searches, most: 32, says: must not have more than 32 search paths}
   - {at: searches, check: searches}
   - {at: "options[]", check: PodDNSConfigOption}
@@ -207,7 +207,7 @@ SeccompProfile:
   - {at: localhostProfile, when: {is: {type: [Localhost]}}, required: must be set when seccomp type is Localhost, check: descendingPath}
   - {at: localhostProfile, when: {not: {type: [Localhost]}}, invalid: can only be set when seccomp type is Localhost}
 HostAlias:
-  - {at: ip!, check: address}
+  - {at: ip!, check: ip}
   - {at: "hostnames[]", check: host}
 PodResourceClaim:
   - {at: name, required: "", check: label}
@@ -218,11 +218,11 @@ Container:
   - {at: name, required: "", check: label}
   - {at: image, required: ""}
   - {at: terminationMessagePolicy, oneOf: [File, FallbackToLogsOnError]}
-  - {at: ports, check: portsOfContainer}
+  - {at: ports, check: containerPorts}
   - {at: "env[]", check: EnvVar}
-  - {at: envFrom, check: environments}
+  - {at: envFrom, check: envFrom}
 ContainerPort:
-  - {at: containerPort!, check: neededPort}
+  - {at: containerPort!, check: requiredPort}
   - {at: hostPort, least: 1, most: 65535}
   - {at: protocol, oneOf: [SCTP, TCP, UDP]}
 ContainerResizePolicy:
@@ -233,17 +233,17 @@ SecurityContext:
   - {at: procMount, oneOf: [Default, Unmasked]}
   - {at: seccompProfile, check: SeccompProfile}
 EnvVar:
-  - {at: name, required: "", check: variable}
+  - {at: name, required: "", check: envVarName}
   - {at: valueFrom, check: EnvVarSource}
-  - {check: sourcesOfVariable}
+  - {check: envVarSource}
 EnvVarSource:
-  - {at: fieldRef, check: fieldOfPod}
-  - {at: "resourceFieldRef?.resource", required: "", check: resourceOfContainer}
+  - {at: fieldRef, check: fieldRef}
+  - {at: "resourceFieldRef?.resource", required: "", check: resourceFieldRef}
   - {at: configMapKeyRef secretKeyRef, check: SecretKeySelector}
   - {at: "fileKeyRef?.key", required: ""}
   - {at: "fileKeyRef?.path", required: "", check: noBacksteps}
 EnvFromSource:
-  - {at: prefix, check: variable}
+  - {at: prefix, check: envVarName}
   - {at: "configMapRef?.name secretRef?.name", required: "", check: subdomain}
 SecretKeySelector:
   - {at: name!, check: host}
@@ -256,12 +256,12 @@ HTTPGetAction:
   - {at: scheme, oneOf: [HTTP, HTTPS]}
   - {at: httpHeaders, check: headers}
 
-# Where pods run.
+# Scheduling.
 Toleration:
   - {at: key, check: qualified}
   - {at: operator!, when: {lacks: [key], not: {operator: [Exists]}}, invalid: 'operator must be Exists when `key` is empty, which means "match all values and all keys"'}
   - {at: effect!, when: {has: [tolerationSeconds], not: {effect: [NoExecute]}}, invalid: effect must be 'NoExecute' when `tolerationSeconds` is set}
-  - {check: valueOfToleration}
+  - {check: tolerationValue}
   - {at: effect, oneOf: [NoSchedule, PreferNoSchedule, NoExecute]}
 Affinity:
   - {at: nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution, check: NodeSelector}
@@ -281,7 +281,7 @@ WeightedPodAffinityTerm:
   - {at: podAffinityTerm!, check: PodAffinityTerm}
 PodAffinityTerm:
   - {at: labelSelector namespaceSelector, check: selector}
-  - {check: namespacesOfTerm}
+  - {check: termNamespaces}
   - {at: topologyKey, required: can not be empty}
   - {at: topologyKey!, check: qualified}
 TopologySpreadConstraint:
@@ -294,7 +294,7 @@ TopologySpreadConstraint:
 HostPathVolumeSource:
   - {at: type, when: {not: {type: [""]}}, oneOf: [BlockDevice, CharDevice, Directory, DirectoryOrCreate, File, FileOrCreate, Socket]}
   - {at: path, check: noBacksteps}
-# Secrets have the same fields.
+# Secret volume sources have the same fields.
 ConfigMapVolumeSource:
   - {at: defaultMode, least: 0, most: 511, says: "must be a number between 0 and 0777 (octal), both inclusive"}
   - {at: "items[]", check: KeyToPath}
@@ -321,23 +321,23 @@ PersistentVolume:
   - {at: spec.persistentVolumeReclaimPolicy, oneOf: [Delete, Recycle, Retain]}
   - {at: "spec.nodeAffinity?.required", required: must specify required node constraints}
   - {at: spec.nodeAffinity.required, check: NodeSelector}
-  - {at: spec, check: sourceOfVolume}
+  - {at: spec, check: volumeSource}
   - {at: "spec.local?.path", required: "", check: noBacksteps}
   - {at: spec.nodeAffinity, when: {has: [spec.local]}, required: Local volume requires node affinity}
   - {at: "spec.csi?.volumeHandle", required: ""}
   - {at: spec.hostPath.path, when: {is: {spec.persistentVolumeReclaimPolicy: [Recycle]}}, check: recycledPath}
   - {at: spec.storageClassName, check: subdomain}
   - {at: spec.volumeMode, oneOf: [Block, Filesystem]}
-  - {check: changeOfVolume}
+  - {check: volumeUpdate}
 PersistentVolumeClaim:
   - {at: spec.accessModes, required: at least 1 access mode is required, check: accessModes}
   - {at: spec.selector, check: selector}
-  - {at: spec, check: sizeOfClaim}
+  - {at: spec, check: storageRequest}
   - {at: spec.storageClassName, check: subdomain}
   - {at: spec.volumeMode, oneOf: [Block, Filesystem]}
   - {at: "spec.dataSource?.name spec.dataSource?.kind", required: ""}
   - {at: spec.dataSource, when: {is: {spec.dataSource.apiGroup: [""]}, not: {spec.dataSource.kind: [PersistentVolumeClaim]}}, invalid: must be 'PersistentVolumeClaim' when referencing the default apiGroup}
-  - {check: changeOfClaim}
+  - {check: claimUpdate}
 storage.k8s.io/StorageClass:
   - {at: provisioner, required: "", forbidsChange: updates to provisioner are forbidden.}
   - {at: reclaimPolicy, when: {not: {reclaimPolicy: [""]}}, oneOf: [Delete, Retain]}
@@ -366,20 +366,20 @@ storage.k8s.io/VolumeAttributesClass:
   - {at: driverName, required: "", forbidsChange: updates to driverName are forbidden.}
   - {at: parameters, required: must contain at least one key/value pair, forbidsChange: updates to parameters are forbidden.}
 
-# Networks.
+# Networking.
 Service:
   - {check: service}
   - {at: spec.selector, check: labels}
   - {at: spec.sessionAffinity, oneOf: [ClientIP, None]}
   - {at: spec.sessionAffinityConfig.clientIP.timeoutSeconds, when: {is: {spec.sessionAffinity: [ClientIP]}}, least: 1, most: 86400, says: must be greater than 0 and less than 86400}
   - {at: spec.sessionAffinityConfig, when: {is: {spec.sessionAffinity: [None]}}, forbidden: must not be set when session affinity is None}
-  - {at: spec, when: {not: {spec.type: [ExternalName]}}, check: addressesOfService}
+  - {at: spec, when: {not: {spec.type: [ExternalName]}}, check: clusterIps}
   - {at: "spec.ipFamilies[]", when: {not: {spec.type: [ExternalName]}}, oneOf: [IPv4, IPv6]}
   - {at: spec.ipFamilies, when: {not: {spec.type: [ExternalName]}}, check: unique}
   - {at: spec.ipFamilyPolicy, when: {not: {spec.type: [ExternalName]}}, oneOf: [PreferDualStack, RequireDualStack, SingleStack]}
-  - {at: "spec.externalIPs[]", check: reachable}
+  - {at: "spec.externalIPs[]", check: nonSpecialIp}
   - {at: spec.type, oneOf: [ClusterIP, ExternalName, LoadBalancer, NodePort]}
-  - {at: spec, check: useOfPorts}
+  - {at: spec, check: duplicatePorts}
   - {at: spec, check: sourceRanges}
   - {at: spec.allocateLoadBalancerNodePorts spec.loadBalancerClass, when: {not: {spec.type: [LoadBalancer]}}, forbidden: may only be used when `type` is 'LoadBalancer'}
   - {at: spec.loadBalancerClass, check: qualified}
@@ -396,12 +396,12 @@ Endpoints:
 EndpointSubset:
   - {when: {lacks: [addresses, notReadyAddresses]}, required: must specify `addresses` or `notReadyAddresses`}
   - {at: "addresses[] notReadyAddresses[]", check: EndpointAddress}
-  - {at: ports, check: portsOfEndpoints}
+  - {at: ports, check: endpointPorts}
 EndpointPort:
   - {at: port!, check: port}
   - {at: protocol, oneOf: [SCTP, TCP, UDP]}
 EndpointAddress:
-  - {at: ip!, check: reachable}
+  - {at: ip!, check: nonSpecialIp}
   - {at: hostname, check: label}
   - {at: nodeName, check: subdomain}
 discovery.k8s.io/EndpointSlice:
@@ -413,7 +413,7 @@ networking.k8s.io/Ingress:
   - {at: "spec.tls[]", check: IngressTLS}
   - {at: spec.ingressClassName, check: subdomain}
 IngressRule:
-  - {at: host, check: hostOfIngress}
+  - {at: host, check: ingressHost}
   - {at: "http?.paths", required: ""}
   - {at: "http.paths[]", check: HTTPIngressPath}
 HTTPIngressPath:
@@ -445,7 +445,7 @@ NetworkPolicyEgressRule:
 NetworkPolicyPort:
   - {at: protocol, oneOf: [TCP, UDP, SCTP]}
   - {at: endPort, when: {lacks: [port]}, invalid: may not be specified when `port` is not specified}
-  - {when: {has: [port]}, check: portOfPolicy}
+  - {when: {has: [port]}, check: policyPort}
 NetworkPolicyPeer:
   - {at: podSelector namespaceSelector, check: selector}
   - {at: ipBlock, check: ipBlock}
@@ -453,7 +453,7 @@ NetworkPolicyPeer:
   - {when: {has: [ipBlock, namespaceSelector]}, forbidden: may not specify both ipBlock and another peer}
   - {when: {lacks: [ipBlock, podSelector, namespaceSelector]}, required: must specify a peer}
 
-# Access.
+# RBAC.
 rbac.authorization.k8s.io/Role:
   - {at: "rules[]", check: NamespacedRule}
 NamespacedRule:
@@ -466,7 +466,7 @@ rbac.authorization.k8s.io/ClusterRole:
   - {at: "aggregationRule.clusterRoleSelectors[]", check: selector}
 PolicyRule:
   - {at: verbs, required: verbs must contain at least one value}
-  - {when: {has: [nonResourceURLs]}, check: ruleForPaths}
+  - {when: {has: [nonResourceURLs]}, check: nonResourceRule}
   - {at: apiGroups, when: {lacks: [nonResourceURLs]}, required: resource rules must supply at least one api group}
   - {at: resources, when: {lacks: [nonResourceURLs]}, required: resource rules must supply at least one resource}
 rbac.authorization.k8s.io/RoleBinding:
@@ -474,13 +474,13 @@ rbac.authorization.k8s.io/RoleBinding:
   - {at: roleRef.kind!, oneOf: [Role, ClusterRole]}
   - {at: roleRef.name, required: "", check: path}
   - {at: "subjects[]", check: Subject}
-  - {check: changeOfRole}
+  - {check: roleRefUpdate}
 rbac.authorization.k8s.io/ClusterRoleBinding:
   - {at: roleRef.apiGroup, oneOf: [rbac.authorization.k8s.io]}
   - {at: roleRef.kind!, oneOf: [ClusterRole]}
   - {at: roleRef.name, required: "", check: path}
   - {at: "subjects[]", check: ClusterSubject}
-  - {check: changeOfRole}
+  - {check: roleRefUpdate}
 ClusterSubject:
   - {check: Subject}
   - {at: namespace, when: {is: {kind: [ServiceAccount]}}, required: ""}
@@ -493,7 +493,7 @@ Subject:
   - {at: apiGroup, when: {is: {kind: [User, Group]}}, oneOf: [rbac.authorization.k8s.io]}
   - {at: kind!, oneOf: [ServiceAccount, User, Group]}
 
-# Configuration and the cluster itself.
+# Configuration and cluster resources.
 ConfigMap:
   - {check: configMap}
 Secret:
@@ -506,27 +506,27 @@ resource.k8s.io/ResourceClaim:
 resource.k8s.io/ResourceClaimTemplate:
   - {at: spec, immutable: true}
 Event:
-  - {check: eventOfCore}
+  - {check: coreEvent}
 events.k8s.io/Event:
   - {check: event}
 Namespace:
   - {at: "spec.finalizers[]", check: qualified}
 Node:
-  - {check: changeOfNode}
+  - {check: nodeUpdate}
   - {at: spec.taints, check: taints}
-  - {at: status.capacity status.allocatable, check: amountsOfNode}
-  - {at: "spec.podCIDRs[]", check: range}
+  - {at: status.capacity status.allocatable, check: nodeResources}
+  - {at: "spec.podCIDRs[]", check: cidr}
   - {at: spec.podCIDRs, check: unique}
   - {at: spec.podCIDRs, most: 2, says: may specify no more than one CIDR for each IP family}
 Node status:
-  - {at: status.capacity status.allocatable, check: amountsOfNode}
+  - {at: status.capacity status.allocatable, check: nodeResources}
 ResourceQuota:
-  - {at: spec.hard, check: amountsOfQuota}
+  - {at: spec.hard, check: quotaResources}
   - {at: spec, check: scopes}
   - {at: spec, check: selectedScopes}
-  - {check: changeOfScopes}
+  - {check: scopesUpdate}
 ResourceQuota status:
-  - {at: status.hard status.used, check: amountsOfQuota}
+  - {at: status.hard status.used, check: quotaResources}
 LimitRange:
   - {at: spec.limits, check: limits}
 coordination.k8s.io/Lease:
@@ -538,17 +538,13 @@ scheduling.k8s.io/PriorityClass:
   - {at: value, forbidsChange: may not be changed in an update.}
 node.k8s.io/RuntimeClass:
   - {at: handler, required: "", check: label, immutable: true}
-  - {at: overhead.podFixed, check: amountsOfContainer}
+  - {at: overhead.podFixed, check: containerResources}
   - {at: scheduling.nodeSelector, check: labels}
   - {at: "scheduling.tolerations[]", check: Toleration}
 
-# What extends or guards the API.
-apiextensions.k8s.io/CustomResourceDefinition:
-  - {check: definition}
-apiextensions.k8s.io/CustomResourceDefinition status:
-  - {check: namesOfDefinition}
+# API extensions, admission and flow control.
 apiregistration.k8s.io/APIService:
-  - {check: server}
+  - {check: apiService}
 admissionregistration.k8s.io/MutatingWebhookConfiguration:
   - {check: webhooks}
 admissionregistration.k8s.io/ValidatingWebhookConfiguration:

@@ -1,4 +1,4 @@
-//! The documents that tell clients what is served: `/api` and `/apis`, in both forms.
+//! The discovery documents for `/api` and `/apis`, in the aggregated and legacy formats.
 
 use std::collections::HashMap;
 
@@ -7,21 +7,21 @@ use serde::Serialize;
 use sha2::Digest as _;
 
 use crate::json::{Value, json};
-use crate::scheme::kind::{Kind, Kinds, Subresource};
+use crate::scheme::api_resource::{ApiResource, Scheme, Subresource};
 
-/// `APIGroupDiscoveryList` of the core (for `/api`) or of all other groups (for `/apis`). It may list thousands of kinds, so it
-/// is written as JSON at once, without a tree.
-pub fn aggregated(kinds: &Kinds, is_core: bool) -> String {
-    let mut groups = tree(kinds);
+/// Returns the `APIGroupDiscoveryList` of the core group (`/api`) or of all other groups (`/apis`). It can list
+/// thousands of resources, so it is serialized directly, without building a JSON tree.
+pub fn aggregated(kinds: &Scheme, is_core: bool) -> String {
+    let mut groups = by_group_version(kinds);
     groups.retain(|group| group.name.is_empty() == is_core);
-    let items: Vec<_> = groups.iter().map(Listed::of).collect();
+    let items: Vec<_> = groups.iter().map(ApiGroupDiscovery::new).collect();
     let items = serde_json::to_string(&items).unwrap_or_default();
     format!(
         r#"{{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2","metadata":{{}},"items":{items}}}"#
     )
 }
 
-/// `/api`: `APIVersions`.
+/// Returns the `APIVersions` for `/api`.
 pub fn versions(server_address: &str) -> Value {
     json!({
         "kind": "APIVersions",
@@ -32,12 +32,12 @@ pub fn versions(server_address: &str) -> Value {
     })
 }
 
-/// `/apis`: `APIGroupList`.
-pub fn groups(kinds: &Kinds) -> Value {
-    let mut groups = tree(kinds);
+/// Returns the `APIGroupList` for `/apis`.
+pub fn groups(kinds: &Scheme) -> Value {
+    let mut groups = by_group_version(kinds);
     groups.retain(|group| !group.name.is_empty());
-    // Upstream has an object for each custom version, such as `v1.example.com`, and sorts groups by the first of these
-    // names. The other form of this document has groups in the order of their own names.
+    // Upstream has an APIService for each CRD version, such as `v1.example.com`, and sorts groups by the lowest of
+    // these names. Aggregated discovery sorts them by group name.
     let first = groups
         .iter()
         .position(Group::is_custom)
@@ -45,37 +45,41 @@ pub fn groups(kinds: &Kinds) -> Value {
     groups[first..].sort_by_cached_key(|group| {
         let names = group.versions.iter();
         names
-            .map(|one| format!("{}.{}", one.name, group.name))
+            .map(|item| format!("{}.{}", item.name, group.name))
             .min()
     });
     json!({
         "kind": "APIGroupList",
         "apiVersion": "v1",
-        "groups": groups.iter().map(plain_group).collect::<Value>(),
+        "groups": groups.iter().map(legacy_group).collect::<Value>(),
     })
 }
 
-/// `/apis/<group>`: `APIGroup`; none if there is no such group.
-pub fn group(kinds: &Kinds, group: &str) -> Option<Value> {
-    let groups = tree(kinds).into_iter();
+/// Returns the `APIGroup` for `/apis/<group>`, or `None` if the group does not exist.
+pub fn group(kinds: &Scheme, group: &str) -> Option<Value> {
+    let groups = by_group_version(kinds).into_iter();
     let mut found = groups
         .filter(|known| known.name == group && !group.is_empty())
-        .map(|known| plain_group(&known));
+        .map(|known| legacy_group(&known));
     let mut document = found.next()?;
     document["kind"] = json!("APIGroup");
     document["apiVersion"] = json!("v1");
     Some(document)
 }
 
-/// `/api/v1`, `/apis/<group>/<version>`: `APIResourceList`; none if nothing is served there.
-pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
+/// Returns the `APIResourceList` for `/api/v1` or `/apis/<group>/<version>`, or `None` if it is not served.
+pub fn resources(kinds: &Scheme, group: &str, version: &str) -> Option<Value> {
     let mut resources = Vec::new();
     for kind in kinds.all() {
         if kind.group != group || kind.version != version {
             continue;
         }
-        resources.push(plain_resource(kinds, kind));
-        resources.extend(kind.subresources.iter().map(|one| plain_part(kind, one)));
+        resources.push(legacy_resource(kinds, kind));
+        resources.extend(
+            kind.subresources
+                .iter()
+                .map(|item| legacy_subresource(kind, item)),
+        );
     }
     if resources.is_empty() {
         return None;
@@ -85,14 +89,14 @@ pub fn resources(kinds: &Kinds, group: &str, version: &str) -> Option<Value> {
         "groupVersion": group_version(group, version),
         "resources": resources,
     });
-    // The core's list is of a time when such documents had no version.
+    // The core group's list predates `apiVersion` in discovery documents.
     if !group.is_empty() {
         document["apiVersion"] = json!("v1");
     }
     Some(document)
 }
 
-/// What an `ETag` says of a document: upper-case hex SHA-512, without quotes.
+/// Returns the `ETag` of a document: its SHA-512 in uppercase hex, without quotes.
 pub fn hash(document: &[u8]) -> String {
     let digest = sha2::Sha512::digest(document);
     digest.iter().map(|byte| format!("{byte:02X}")).collect()
@@ -104,7 +108,7 @@ struct Group<'a> {
 }
 
 impl Group<'_> {
-    /// Whether people defined all its kinds.
+    /// Returns whether the group contains only custom resources.
     fn is_custom(&self) -> bool {
         let mut kinds = self.versions.iter().flat_map(|version| &version.kinds);
         kinds.all(|kind| kind.custom.is_some())
@@ -113,23 +117,23 @@ impl Group<'_> {
 
 struct Version<'a> {
     name: &'a str,
-    kinds: Vec<&'a Kind>,
+    kinds: Vec<&'a ApiResource>,
 }
 
-/// The kinds by group and version; both in the order in which they first appear.
-fn tree(kinds: &Kinds) -> Vec<Group<'_>> {
+/// Groups resources by API group and version, both in order of first appearance.
+fn by_group_version(kinds: &Scheme) -> Vec<Group<'_>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
-    let mut places: HashMap<&str, usize> = HashMap::new();
+    let mut indices: HashMap<&str, usize> = HashMap::new();
     for kind in kinds.all() {
-        let place = *places.entry(&kind.group).or_insert(groups.len());
-        if place == groups.len() {
+        let index = *indices.entry(&kind.group).or_insert(groups.len());
+        if index == groups.len() {
             groups.push(Group {
                 name: &kind.group,
                 versions: Vec::new(),
             });
         }
-        let versions = &mut groups[place].versions;
-        let known = versions.iter().position(|one| one.name == kind.version);
+        let versions = &mut groups[index].versions;
+        let known = versions.iter().position(|item| item.name == kind.version);
         let version = known.unwrap_or_else(|| {
             versions.push(Version {
                 name: &kind.version,
@@ -142,25 +146,25 @@ fn tree(kinds: &Kinds) -> Vec<Group<'_>> {
     groups
 }
 
-/// A group in the aggregated form.
+/// A group in aggregated discovery.
 #[derive(Serialize)]
-struct Listed<'a> {
+struct ApiGroupDiscovery<'a> {
     metadata: Value,
-    versions: Vec<ListedVersion<'a>>,
+    versions: Vec<ApiVersionDiscovery<'a>>,
 }
 
 #[derive(Serialize)]
-struct ListedVersion<'a> {
+struct ApiVersionDiscovery<'a> {
     version: &'a str,
-    resources: Vec<Resource<'a>>,
+    resources: Vec<ApiResourceDiscovery<'a>>,
     freshness: &'a str,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Resource<'a> {
+struct ApiResourceDiscovery<'a> {
     resource: &'a str,
-    response_kind: Answered<'a>,
+    response_kind: ResponseKind<'a>,
     scope: &'a str,
     singular_resource: &'a str,
     verbs: &'a [String],
@@ -169,31 +173,36 @@ struct Resource<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     categories: &'a [String],
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    subresources: Vec<Part<'a>>,
+    subresources: Vec<ApiSubresourceDiscovery<'a>>,
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Part<'a> {
+struct ApiSubresourceDiscovery<'a> {
     subresource: &'a str,
-    response_kind: Answered<'a>,
+    response_kind: ResponseKind<'a>,
     verbs: &'a [String],
 }
 
 #[derive(Serialize)]
-struct Answered<'a> {
+struct ResponseKind<'a> {
     group: &'a str,
     version: &'a str,
     kind: &'a str,
 }
 
-impl<'a> Listed<'a> {
-    fn of(group: &Group<'a>) -> Self {
+impl<'a> ApiGroupDiscovery<'a> {
+    fn new(group: &Group<'a>) -> Self {
         let mut metadata = json!({});
-        put_text(&mut metadata, "name", group.name);
-        let versions = group.versions.iter().map(|version| ListedVersion {
+        set_if_not_empty(&mut metadata, "name", group.name);
+        let versions = group.versions.iter().map(|version| ApiVersionDiscovery {
             version: version.name,
-            resources: version.kinds.iter().copied().map(Resource::of).collect(),
+            resources: version
+                .kinds
+                .iter()
+                .copied()
+                .map(ApiResourceDiscovery::new)
+                .collect(),
             freshness: "Current",
         });
         Self {
@@ -203,26 +212,29 @@ impl<'a> Listed<'a> {
     }
 }
 
-impl<'a> Resource<'a> {
-    fn of(kind: &'a Kind) -> Self {
-        // Upstream leaves group and version empty where they are those of the place, except for custom kinds; clients fill
-        // them in.
+impl<'a> ApiResourceDiscovery<'a> {
+    fn new(kind: &'a ApiResource) -> Self {
+        // For built-in resources, upstream leaves group and version empty if they equal the enclosing group version.
+        // Clients fill them in.
         let (group, version) = match kind.custom {
             Some(_) => (kind.group.as_str(), kind.version.as_str()),
             None => ("", ""),
         };
-        let parts = kind.subresources.iter().map(|part| Part {
-            subresource: &part.name,
-            response_kind: Answered {
-                group: part.group.as_deref().unwrap_or(group),
-                version: part.version.as_deref().unwrap_or(version),
-                kind: part.kind.as_deref().unwrap_or(&kind.kind),
-            },
-            verbs: &part.verbs,
-        });
+        let subresources = kind
+            .subresources
+            .iter()
+            .map(|subresource| ApiSubresourceDiscovery {
+                subresource: &subresource.name,
+                response_kind: ResponseKind {
+                    group: subresource.group.as_deref().unwrap_or(group),
+                    version: subresource.version.as_deref().unwrap_or(version),
+                    kind: subresource.kind.as_deref().unwrap_or(&kind.kind),
+                },
+                verbs: &subresource.verbs,
+            });
         Self {
             resource: &kind.plural,
-            response_kind: Answered {
+            response_kind: ResponseKind {
                 group,
                 version,
                 kind: &kind.kind,
@@ -236,12 +248,12 @@ impl<'a> Resource<'a> {
             verbs: &kind.verbs,
             short_names: &kind.short_names,
             categories: &kind.categories,
-            subresources: parts.collect(),
+            subresources: subresources.collect(),
         }
     }
 }
 
-fn plain_group(group: &Group<'_>) -> Value {
+fn legacy_group(group: &Group<'_>) -> Value {
     let versions = group.versions.iter().map(|version| {
         json!({
             "groupVersion": group_version(group.name, version.name),
@@ -256,7 +268,7 @@ fn plain_group(group: &Group<'_>) -> Value {
     })
 }
 
-fn plain_resource(kinds: &Kinds, kind: &Kind) -> Value {
+fn legacy_resource(kinds: &Scheme, kind: &ApiResource) -> Value {
     let mut resource = json!({
         "name": kind.plural,
         "singularName": kind.singular,
@@ -264,41 +276,41 @@ fn plain_resource(kinds: &Kinds, kind: &Kind) -> Value {
         "kind": kind.kind,
         "verbs": kind.verbs,
     });
-    put_list(&mut resource, "shortNames", &kind.short_names);
-    put_list(&mut resource, "categories", &kind.categories);
+    set_list_if_not_empty(&mut resource, "shortNames", &kind.short_names);
+    set_list_if_not_empty(&mut resource, "categories", &kind.categories);
     let (group, version) = kind.stored();
-    if kind.is_stored() && kinds.at(group, version, &kind.plural).is_some() {
+    if kind.is_stored() && kinds.find_resource(group, version, &kind.plural).is_some() {
         resource["storageVersionHash"] = json!(storage_version_hash(kind));
     }
     resource
 }
 
-fn plain_part(kind: &Kind, part: &Subresource) -> Value {
+fn legacy_subresource(kind: &ApiResource, subresource: &Subresource) -> Value {
     let mut resource = json!({
-        "name": format!("{}/{}", kind.plural, part.name),
+        "name": format!("{}/{}", kind.plural, subresource.name),
         "singularName": "",
         "namespaced": kind.namespaced,
-        "kind": part.kind.as_deref().unwrap_or(&kind.kind),
-        "verbs": part.verbs,
+        "kind": subresource.kind.as_deref().unwrap_or(&kind.kind),
+        "verbs": subresource.verbs,
     });
-    put_text(
+    set_if_not_empty(
         &mut resource,
         "group",
-        part.group.as_deref().unwrap_or_default(),
+        subresource.group.as_deref().unwrap_or_default(),
     );
-    put_text(
+    set_if_not_empty(
         &mut resource,
         "version",
-        part.version.as_deref().unwrap_or_default(),
+        subresource.version.as_deref().unwrap_or_default(),
     );
     resource
 }
 
-/// Tells clients whether objects are stored in another version than before.
-fn storage_version_hash(kind: &Kind) -> String {
-    let (group, version) = kind.stored();
-    let text = format!("{group}/{version}/{}", kind.kind);
-    let digest = sha2::Sha256::digest(text.as_bytes());
+/// Returns a hash that lets clients detect a change of the storage version.
+fn storage_version_hash(resource: &ApiResource) -> String {
+    let (group, version) = resource.stored();
+    let value = format!("{group}/{version}/{}", resource.kind);
+    let digest = sha2::Sha256::digest(value.as_bytes());
     base64::engine::general_purpose::STANDARD.encode(&digest[..8])
 }
 
@@ -309,13 +321,13 @@ fn group_version(group: &str, version: &str) -> String {
     }
 }
 
-fn put_text(object: &mut Value, name: &str, text: &str) {
-    if !text.is_empty() {
-        object[name] = json!(text);
+fn set_if_not_empty(object: &mut Value, name: &str, value: &str) {
+    if !value.is_empty() {
+        object[name] = json!(value);
     }
 }
 
-fn put_list(object: &mut Value, name: &str, list: &[String]) {
+fn set_list_if_not_empty(object: &mut Value, name: &str, list: &[String]) {
     if !list.is_empty() {
         object[name] = json!(list);
     }
@@ -325,14 +337,14 @@ fn put_list(object: &mut Value, name: &str, list: &[String]) {
 mod tests {
     use super::*;
 
-    fn find<'a>(list: &'a Value, field: &str, wanted: &str) -> &'a Value {
+    fn find<'a>(list: &'a Value, field: &str, expected: &str) -> &'a Value {
         let mut items = list.as_array().unwrap().iter();
-        items.find(|item| item[field] == wanted).unwrap()
+        items.find(|item| item[field] == expected).unwrap()
     }
 
     #[test]
-    fn the_plain_resource_lists_match_upstream() {
-        let kinds = Kinds::builtin();
+    fn legacy_resource_lists_match_upstream() {
+        let kinds = Scheme::builtin();
         let apps = resources(kinds, "apps", "v1").unwrap();
         assert_eq!(apps["kind"], "APIResourceList");
         assert_eq!(apps["apiVersion"], "v1");
@@ -367,7 +379,7 @@ mod tests {
 
     #[test]
     fn the_core_group_lists_the_eviction_that_kubectl_drain_needs() {
-        let core = resources(Kinds::builtin(), "", "v1").unwrap();
+        let core = resources(Scheme::builtin(), "", "v1").unwrap();
         assert!(core.get("apiVersion").is_none());
         assert_eq!(core["groupVersion"], "v1");
         assert_eq!(
@@ -391,7 +403,7 @@ mod tests {
 
     #[test]
     fn the_storage_hash_is_that_of_the_stored_version() {
-        let kinds = Kinds::builtin();
+        let kinds = Scheme::builtin();
         let hash = |group, version, plural| {
             let list = resources(kinds, group, version).unwrap();
             find(&list["resources"], "name", plural)["storageVersionHash"].clone()
@@ -405,10 +417,10 @@ mod tests {
 
     #[test]
     fn groups_are_in_the_order_of_upstream_and_prefer_their_first_version() {
-        let list = groups(Kinds::builtin());
+        let list = groups(Scheme::builtin());
         assert_eq!(list["kind"], "APIGroupList");
         let listed = list["groups"].as_array().unwrap().iter();
-        let names: Vec<&str> = listed.map(|one| one["name"].as_str().unwrap()).collect();
+        let names: Vec<&str> = listed.map(|item| item["name"].as_str().unwrap()).collect();
         let expected = [
             "apiregistration.k8s.io",
             "apps",
@@ -433,9 +445,9 @@ mod tests {
             "storagemigration.k8s.io",
         ];
         assert_eq!(names, expected);
-        let one = group(Kinds::builtin(), "autoscaling").unwrap();
+        let item = group(Scheme::builtin(), "autoscaling").unwrap();
         assert_eq!(
-            one,
+            item,
             json!({
                 "kind": "APIGroup",
                 "apiVersion": "v1",
@@ -447,13 +459,13 @@ mod tests {
                 ],
             })
         );
-        assert!(group(Kinds::builtin(), "").is_none());
-        assert!(group(Kinds::builtin(), "example.com").is_none());
+        assert!(group(Scheme::builtin(), "").is_none());
+        assert!(group(Scheme::builtin(), "example.com").is_none());
     }
 
     #[test]
     fn the_core_group_has_a_separate_aggregated_list() {
-        let core = serde_json::from_str::<Value>(&aggregated(Kinds::builtin(), true)).unwrap();
+        let core = serde_json::from_str::<Value>(&aggregated(Scheme::builtin(), true)).unwrap();
         assert_eq!(core["kind"], "APIGroupDiscoveryList");
         assert_eq!(core["apiVersion"], "apidiscovery.k8s.io/v2");
         assert_eq!(core["items"].as_array().unwrap().len(), 1);
@@ -477,7 +489,7 @@ mod tests {
         let nodes = find(&version["resources"], "resource", "nodes");
         assert_eq!(nodes["scope"], "Cluster");
 
-        let others = serde_json::from_str::<Value>(&aggregated(Kinds::builtin(), false)).unwrap();
+        let others = serde_json::from_str::<Value>(&aggregated(Scheme::builtin(), false)).unwrap();
         let apps = &others["items"][1];
         assert_eq!(apps["metadata"]["name"], "apps");
         let items = others["items"].as_array().unwrap();

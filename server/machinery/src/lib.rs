@@ -1,13 +1,22 @@
-//! Kubernetes' rules for objects, as pure functions over JSON trees: no I/O, no clock, no randomness.
+//! Kubernetes API machinery as pure functions over JSON values: no I/O, no clock, no randomness.
 //!
-//! A kind is data: a row in the table of [`kind`], its [`schema`], its defaults, rules and columns. The tables are
-//! files in `data/`. The command `import` makes some of them from files that upstream publishes. Nothing here knows
-//! HTTP or the store.
+//! Resources are described by data, not by generated types: an entry in the [`scheme`], an OpenAPI model, defaults,
+//! validation rules and printer columns. The tables are in `data/`; the `import` binary generates some of them from
+//! upstream's published files. This crate knows nothing about HTTP or storage.
+//!
+//! A module only imports modules of the layers listed before it:
+//!
+//! 1. [`json`], [`meta`], [`resource`], [`regexp`], `strfmt`: values and their string formats;
+//! 2. [`scheme`]: API resources, their schemas and their defaults;
+//! 3. [`selector`], [`serializer`], `pruning`, [`conversion`], [`patch`], [`printers`], [`openapi`], [`discovery`];
+//! 4. [`validation`], [`cel`], [`auth`], [`admission`];
+//! 5. [`apiextensions`], [`fieldmanager`], [`strategy`].
 
 pub mod admission;
 pub mod apiextensions;
 pub mod auth;
 pub mod cel;
+pub mod conversion;
 pub mod discovery;
 pub mod fieldmanager;
 pub mod json;
@@ -15,7 +24,12 @@ pub mod meta;
 pub mod openapi;
 pub mod patch;
 pub mod printers;
+mod pruning;
+pub mod regexp;
 pub mod resource;
 pub mod scheme;
+pub mod selector;
 pub mod serializer;
+pub mod strategy;
+mod strfmt;
 pub mod validation;

@@ -46,7 +46,7 @@ impl ConnectArgs {
         let uses_tls = urls.iter().any(|url| url.starts_with("https:"));
         let settings = Settings {
             client_identity,
-            authorities,
+            ca_file: authorities,
             ..Settings::default()
         };
         Ok((urls, uses_tls.then_some(settings)))
@@ -72,7 +72,7 @@ fn endpoint_url(endpoint: &str, default_scheme: &str) -> Result<String, clap::Er
 
 /// Describes a connection error in terms of these flags.
 pub(super) fn describe_connect_error(error: &io::Error) -> String {
-    let message = holdfast_store::types::error_chain(error);
+    let message = holdfast_store::internal::types::error_chain(error);
     // The name of the TLS alert.
     if message.contains("CertificateRequired") {
         return "the server requires a client certificate: pass one with --cert and --key"

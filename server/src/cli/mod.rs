@@ -5,6 +5,7 @@ mod dev;
 mod dump;
 mod flags;
 mod format;
+mod kubeconfig;
 mod recover;
 mod snapshot;
 pub(crate) mod status;
@@ -18,10 +19,10 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{FromArgMatches as _, Subcommand};
-use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
 
 use crate::config::{Config, Environment, syntax};
-use crate::{resource, start};
+use crate::serve;
 
 /// The exit code for an invalid command line, as in etcd.
 const USAGE_EXIT_CODE: u8 = 2;
@@ -155,12 +156,12 @@ fn parse(
 /// Runs an invocation. Returns an error if a subcommand's arguments conflict.
 fn run(invocation: Invocation) -> Result<ExitCode, clap::Error> {
     Ok(match invocation {
-        Invocation::Node(config) => start::run(*config),
+        Invocation::Node(config) => serve::run(*config),
         Invocation::MarkdownHelp => print(&flags::markdown()),
         Invocation::Command(command) => match *command {
             Command::Dev(args) => dev::run(&args),
             Command::Status(args) => status::run(&args)?,
-            Command::Kubeconfig { data_dir } => resource::print_kubeconfig(&data_dir),
+            Command::Kubeconfig { data_dir } => kubeconfig::run(&data_dir),
             Command::Dump(args) => dump::run(&args),
             Command::Snapshot(command) => snapshot::run(&command)?,
             Command::Recover(args) => recover::run(&args),

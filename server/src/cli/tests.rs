@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_net::tls::{Allowed, Clients};
-use holdfast_store::bootstrap::MemoryBudget;
-use holdfast_store::storage::compactor::Retention;
+use holdfast_net::tls::{AllowedNames, ClientAuthMode};
+use holdfast_store::internal::bootstrap::MemoryBudget;
+use holdfast_store::internal::storage::compactor::Retention;
 
 use super::{Command, Invocation, parse_config};
 use crate::config::flags::{FLAGS, Group};
@@ -458,10 +458,10 @@ fn a_kubeadm_command_line_is_accepted() {
         config.warnings
     );
     let (clients, peers) = (config.client_tls.unwrap(), config.store.peer_tls.unwrap());
-    assert_eq!(clients.clients, Clients::Required);
-    assert!(clients.names_users && !peers.names_users);
-    assert!(peers.is_between_members && !clients.is_between_members);
-    assert_eq!(peers.authorities.as_deref(), Some(Path::new("/pki/ca.crt")));
+    assert_eq!(clients.client_auth, ClientAuthMode::Required);
+    assert!(clients.common_name_is_user && !peers.common_name_is_user);
+    assert!(peers.is_peer && !clients.is_peer);
+    assert_eq!(peers.ca_file.as_deref(), Some(Path::new("/pki/ca.crt")));
     assert_eq!(peers.identity.unwrap().key, Path::new("/pki/peer.key"));
     assert!(config.store.checks_peer_names);
 }
@@ -483,7 +483,7 @@ fn plaintext_urls_next_to_https_urls_cause_a_warning() {
         ]
     );
     let clients = config.client_tls.unwrap();
-    assert_eq!(clients.clients, Clients::Unasked);
+    assert_eq!(clients.client_auth, ClientAuthMode::Disabled);
     assert!(config.store.peer_tls.is_none());
     // Without certificates, there is no TLS and no warning.
     let config = parse(&[], &[]).unwrap();
@@ -506,17 +506,17 @@ fn self_signed_certificates_are_stored_in_the_data_dir() {
         clients.identity.unwrap().certificate,
         Path::new("/d/fixtures/client/cert.pem")
     );
-    let making = clients.making.unwrap();
+    let making = clients.self_signed.unwrap();
     assert_eq!(making.years, 3);
     assert_eq!(
         making.hosts,
         ["10.0.0.1", "127.0.0.1", "a.example", "localhost"]
     );
-    assert!(config.store.peer_tls.unwrap().trusts_any_server);
+    assert!(config.store.peer_tls.unwrap().insecure_skip_verify);
     // As in etcd, configured certificates take precedence.
     let given = ["--auto-tls", "--cert-file=/c.pem", "--key-file=/k.pem"];
     let config = parse(&given, &[]).unwrap();
-    assert!(config.client_tls.unwrap().making.is_none());
+    assert!(config.client_tls.unwrap().self_signed.is_none());
     assert!(
         config
             .warnings
@@ -843,8 +843,8 @@ fn certificates_are_read_from_the_sections_of_a_config_file() {
     .unwrap();
     let (clients, peers) = (config.client_tls.unwrap(), config.store.peer_tls.unwrap());
     let names = ["a", "b"].map(str::to_owned).to_vec();
-    assert_eq!(clients.allowed, Allowed::CommonNames(names));
-    assert_eq!(peers.allowed, Allowed::Hosts(vec!["x".to_owned()]));
+    assert_eq!(clients.allowed, AllowedNames::CommonNames(names));
+    assert_eq!(peers.allowed, AllowedNames::Hosts(vec!["x".to_owned()]));
     assert_eq!(peers.identity.unwrap().certificate, Path::new("/pc.pem"));
     assert!(!config.store.checks_peer_names);
 }

@@ -2,12 +2,14 @@
 
 use std::net::Ipv4Addr;
 
+use holdfast_apiserver::options::{
+    AdmissionPlugin, AuditOptions, AuthOptions, AuthorizationMode, RequestHeaderOptions,
+    ServiceCidr,
+};
 use serde_json::json;
 
 use super::values::Values;
 use super::{ConfigError, optional_path};
-use crate::resource::Network;
-use crate::resource::access::{AuditSettings, Mode, Plugin, Proxy, Settings};
 
 /// kube-apiserver's admission plugins that Holdfast does not implement. Disabling them is accepted.
 const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit NamespaceAutoProvision NamespaceExists LimitPodHardAntiAffinityTopology TaintNodesByCondition \
@@ -34,7 +36,7 @@ fn require(condition: bool, message: &str) -> Result<(), ConfigError> {
         .ok_or_else(|| ConfigError::Invalid(message.to_owned()))
 }
 
-pub(super) fn access(values: &Values) -> Result<Settings, ConfigError> {
+pub(super) fn access(values: &Values) -> Result<AuthOptions, ConfigError> {
     let path = |flag| optional_path(values.string(flag));
     let issuers = values.list("service-account-issuer");
     require(
@@ -51,67 +53,69 @@ pub(super) fn access(values: &Values) -> Result<Settings, ConfigError> {
     let modes = modes(values)?;
     let authorization_webhook = path("authorization-webhook-config-file");
     require(
-        modes.contains(&Mode::Webhook) == authorization_webhook.is_some(),
+        modes.contains(&AuthorizationMode::Webhook) == authorization_webhook.is_some(),
         "--authorization-mode=Webhook and --authorization-webhook-config-file must be set together",
     )?;
     require(
         path("audit-policy-file").is_none() || path("audit-log-path").is_some(),
         "--audit-policy-file requires --audit-log-path: a file, or - for standard output",
     )?;
-    Ok(Settings {
-        has_anonymous: values.boolean("anonymous-auth"),
-        client_authorities: path("client-ca-file"),
-        proxy: path("requestheader-client-ca-file").map(|authorities| Proxy {
-            authorities,
-            names: values.list("requestheader-allowed-names"),
-            user_headers: values.list("requestheader-username-headers"),
-            uid_headers: values.list("requestheader-uid-headers"),
-            group_headers: values.list("requestheader-group-headers"),
-            extra_prefixes: values.list("requestheader-extra-headers-prefix"),
+    Ok(AuthOptions {
+        anonymous_auth: values.boolean("anonymous-auth"),
+        client_ca_file: path("client-ca-file"),
+        request_header: path("requestheader-client-ca-file").map(|client_ca_file| {
+            RequestHeaderOptions {
+                client_ca_file,
+                allowed_names: values.list("requestheader-allowed-names"),
+                username_headers: values.list("requestheader-username-headers"),
+                uid_headers: values.list("requestheader-uid-headers"),
+                group_headers: values.list("requestheader-group-headers"),
+                extra_prefixes: values.list("requestheader-extra-headers-prefix"),
+            }
         }),
-        token_file: path("token-auth-file"),
-        has_bootstrap_tokens: values.boolean("enable-bootstrap-token-auth"),
+        token_auth_file: path("token-auth-file"),
+        bootstrap_token_auth: values.boolean("enable-bootstrap-token-auth"),
         audiences: Some(values.list("api-audiences"))
             .filter(|given| !given.is_empty())
             .unwrap_or_else(|| issuers.clone()),
         issuers,
-        signing_key: path("service-account-signing-key-file"),
-        keys: values
+        signing_key_file: path("service-account-signing-key-file"),
+        key_files: values
             .list("service-account-key-file")
             .into_iter()
             .map(Into::into)
             .collect(),
-        keys_url: values.string("service-account-jwks-uri").to_owned(),
-        longest_token: i64::try_from(max_expiration)
+        jwks_uri: values.string("service-account-jwks-uri").to_owned(),
+        max_token_expiration: i64::try_from(max_expiration)
             .ok()
             .filter(|seconds| *seconds > 0),
-        extends_tokens: values.boolean("service-account-extend-token-expiration"),
-        authentication: path("authentication-config"),
+        extend_token_expiration: values.boolean("service-account-extend-token-expiration"),
+        authentication_config: path("authentication-config"),
         oidc: oidc(values)?.map(|settings| (settings, path("oidc-ca-file"))),
         token_webhook: path("authentication-token-webhook-config-file"),
         modes,
         authorization_webhook,
-        disabled: disabled(values)?,
-        audit: path("audit-log-path").map(|file| AuditSettings {
+        disabled_plugins: disabled(values)?,
+        audit: path("audit-log-path").map(|file| AuditOptions {
             path: file,
             policy: path("audit-policy-file"),
-            most_bytes: match values.number::<u64>("audit-log-maxsize") {
+            max_bytes: match values.number::<u64>("audit-log-maxsize") {
                 0 => u64::MAX,
                 megabytes => megabytes << 20,
             },
-            backups: values.number("audit-log-maxbackup"),
-            days: values.number("audit-log-maxage"),
+            max_backups: values.number("audit-log-maxbackup"),
+            max_age_days: values.number("audit-log-maxage"),
         }),
     })
 }
 
-fn modes(values: &Values) -> Result<Vec<Mode>, ConfigError> {
+fn modes(values: &Values) -> Result<Vec<AuthorizationMode>, ConfigError> {
     let mode = |name: &String| match name.as_str() {
-        "AlwaysAllow" => Ok(Mode::AlwaysAllow),
-        "AlwaysDeny" => Ok(Mode::AlwaysDeny),
-        "Node" => Ok(Mode::Node),
-        "RBAC" => Ok(Mode::Rbac),
-        "Webhook" => Ok(Mode::Webhook),
+        "AlwaysAllow" => Ok(AuthorizationMode::AlwaysAllow),
+        "AlwaysDeny" => Ok(AuthorizationMode::AlwaysDeny),
+        "Node" => Ok(AuthorizationMode::Node),
+        "RBAC" => Ok(AuthorizationMode::Rbac),
+        "Webhook" => Ok(AuthorizationMode::Webhook),
         _ => Err(invalid_value(
             values,
             "authorization-mode",
@@ -128,8 +132,8 @@ fn modes(values: &Values) -> Result<Vec<Mode>, ConfigError> {
 }
 
 /// Returns the disabled admission plugins. Enabling an unimplemented one is an error, because the user relies on it.
-fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
-    let names = Plugin::ALL.map(|plugin| format!("{plugin:?}"));
+fn disabled(values: &Values) -> Result<Vec<AdmissionPlugin>, ConfigError> {
+    let names = AdmissionPlugin::ALL.map(|plugin| format!("{plugin:?}"));
     let expected = format!("a supported plugin: {}", names.join(", "));
     let enabled = values.list("enable-admission-plugins");
     if let Some(name) = enabled
@@ -150,7 +154,7 @@ fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
             &format!("the admission plugin {name} is both enabled and disabled"),
         )?;
         match names.iter().position(|plugin| *plugin == name) {
-            Some(index) => disabled.push(Plugin::ALL[index]),
+            Some(index) => disabled.push(AdmissionPlugin::ALL[index]),
             None if UNIMPLEMENTED_PLUGINS
                 .split_whitespace()
                 .any(|plugin| plugin == name) => {}
@@ -167,10 +171,10 @@ fn disabled(values: &Values) -> Result<Vec<Plugin>, ConfigError> {
     Ok(disabled)
 }
 
-/// Converts the `--oidc-*` flags to one entry of `--authentication-config`.
+/// Converts the `--oidc-*` flags to one entry of `--authentication_config-config`.
 fn oidc(
     values: &Values,
-) -> Result<Option<holdfast_machinery::auth::claims::Settings>, ConfigError> {
+) -> Result<Option<holdfast_machinery::auth::oidc::JwtAuthenticatorConfig>, ConfigError> {
     let (url, client) = (
         values.string("oidc-issuer-url"),
         values.string("oidc-client-id"),
@@ -206,10 +210,10 @@ fn oidc(
     serde_json::from_value(settings).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
-pub(super) fn services(values: &Values) -> Result<Network, ConfigError> {
+pub(super) fn services(values: &Values) -> Result<ServiceCidr, ConfigError> {
     let text = values.string("service-cluster-ip-range");
     let network = text.split_once('/').and_then(|(address, bits)| {
-        Network::new(address.parse::<Ipv4Addr>().ok()?, bits.parse().ok()?)
+        ServiceCidr::new(address.parse::<Ipv4Addr>().ok()?, bits.parse().ok()?)
     });
     network.ok_or_else(|| {
         invalid_value(

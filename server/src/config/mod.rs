@@ -13,16 +13,16 @@ use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use holdfast_net::tls::{Clients, Settings};
+use holdfast_net::tls::{ClientAuthMode, Settings};
 use holdfast_net::url::{ListenUrl, check_client, check_peer};
-use holdfast_store::bootstrap::MemoryBudget;
-use holdfast_store::storage::compactor::Retention;
-use holdfast_store::storage::gc;
-use holdfast_store::watch;
+use holdfast_store::internal::bootstrap::MemoryBudget;
+use holdfast_store::internal::storage::compactor::Retention;
+use holdfast_store::internal::storage::gc;
+use holdfast_store::internal::watch;
 
 use self::flags::Support;
 use self::values::{Values, known_flag};
-use crate::{logging, resource};
+use crate::logging;
 
 /// Environment variables, as `std::env::vars_os` returns them.
 pub type Environment = [(OsString, OsString)];
@@ -31,7 +31,7 @@ pub type Environment = [(OsString, OsString)];
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The configuration of the store.
-    pub store: holdfast_store::bootstrap::Config,
+    pub store: holdfast_store::internal::bootstrap::Config,
     /// The URLs that serve gRPC and HTTP to clients.
     pub listen_client_urls: Vec<ListenUrl>,
     /// Additional URLs that serve only HTTP.
@@ -49,9 +49,9 @@ pub struct Config {
     /// The certificate directory of the Kubernetes API.
     pub api_cert_dir: PathBuf,
     /// Authentication, authorization, admission and audit settings of the Kubernetes API.
-    pub access: resource::access::Settings,
+    pub access: holdfast_apiserver::options::AuthOptions,
     /// The range of Service cluster IPs.
-    pub services: resource::Network,
+    pub services: holdfast_apiserver::options::ServiceCidr,
     /// Whether the etcd API rejects writes and anonymous reads of the Kubernetes API's keys.
     pub guards_registry: bool,
     /// TLS settings for the client listeners, and for status requests to other members.
@@ -382,7 +382,7 @@ impl Config {
                 &values.list("log-outputs"),
             ),
             warnings,
-            store: holdfast_store::bootstrap::Config {
+            store: holdfast_store::internal::bootstrap::Config {
                 peer_tls,
                 checks_peer_names: !values.boolean("peer-skip-client-san-verification"),
                 data_dir,
@@ -400,9 +400,10 @@ impl Config {
                 initial_cluster_token: values.string("initial-cluster-token").to_owned(),
                 heartbeat_interval: Duration::from_millis(heartbeat),
                 election_timeout,
-                request_timeout: holdfast_store::bootstrap::Config::default_request_timeout(
-                    election_timeout,
-                ),
+                request_timeout:
+                    holdfast_store::internal::bootstrap::Config::default_request_timeout(
+                        election_timeout,
+                    ),
                 max_request_bytes: values.number("max-request-bytes"),
                 max_txn_ops: values.number("max-txn-ops"),
                 quota_backend_bytes: match values.number("quota-backend-bytes") {
@@ -415,18 +416,18 @@ impl Config {
                     }
                     retention => retention,
                 },
-                sweep: gc::Options {
+                gc: gc::Options {
                     // As in etcd, zero means the default.
                     batch_limit: match values.number("compaction-batch-limit") {
                         0 => gc::Options::default().batch_limit,
                         limit => limit,
                     },
-                    pause: match values.duration("compaction-sleep-interval") {
-                        Duration::ZERO => gc::Options::default().pause,
+                    sleep_interval: match values.duration("compaction-sleep-interval") {
+                        Duration::ZERO => gc::Options::default().sleep_interval,
                         pause => pause,
                     },
                 },
-                compare_every: Some(values.duration("corrupt-check-time"))
+                corruption_check_interval: Some(values.duration("corrupt-check-time"))
                     .filter(|interval| !interval.is_zero()),
                 watch_progress_interval: match values.duration("watch-progress-notify-interval") {
                     // As in etcd, zero means the default, and a short interval is raised to the minimum.
@@ -440,7 +441,7 @@ impl Config {
                         expected: "at least 64MiB".to_owned(),
                     }
                 })?,
-                has_direct_log: values.boolean("wal-direct-writes"),
+                wal_direct_io: values.boolean("wal-direct-writes"),
                 scrub_rate: values.size("scrub-rate"),
                 name,
             },
@@ -455,7 +456,7 @@ impl Config {
 
 /// Returns the first URL that accepts clients without a certificate.
 fn unauthenticated<'a>(urls: &'a [ListenUrl], tls: Option<&Settings>) -> Option<&'a ListenUrl> {
-    let verifies = tls.is_some_and(|tls| tls.clients == Clients::Required);
+    let verifies = tls.is_some_and(|tls| tls.client_auth == ClientAuthMode::Required);
     urls.iter().find(|url| !(url.is_secure() && verifies))
 }
 

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 
-use holdfast_net::tls::{Allowed, Clients, Identity, Making, Protocol, Settings};
+use holdfast_net::tls::{
+    AllowedNames, ClientAuthMode, Identity, Protocol, SelfSignedOptions, Settings,
+};
 use holdfast_net::url;
 use holdfast_net::url::ListenUrl;
 
@@ -106,9 +108,9 @@ impl Listeners<'_> {
         let names = values.list(&named_flag("cert-allowed-cn"));
         let hosts = values.list(&named_flag("cert-allowed-hostname"));
         let allowed = match (names.is_empty(), hosts.is_empty()) {
-            (true, true) => Allowed::All,
-            (false, true) => Allowed::CommonNames(names),
-            (true, false) => Allowed::Hosts(hosts),
+            (true, true) => AllowedNames::All,
+            (false, true) => AllowedNames::CommonNames(names),
+            (true, false) => AllowedNames::Hosts(hosts),
             (false, false) => {
                 return Err(ConfigError::Invalid(format!(
                     "--{name}-cert-allowed-cn and --{name}-cert-allowed-hostname are mutually exclusive"
@@ -121,25 +123,25 @@ impl Listeners<'_> {
             key: dir.join("key.pem"),
         });
         // As in etcd, a trusted CA makes client certificates mandatory. So does an allow list.
-        let is_required = client_cert_auth || authorities.is_some() || allowed != Allowed::All;
+        let is_required = client_cert_auth || authorities.is_some() || allowed != AllowedNames::All;
         Ok(Some(Settings {
             identity: configured.or(self_signed),
             client_identity,
-            making: is_self_signed.then(|| Making {
+            self_signed: is_self_signed.then(|| SelfSignedOptions {
                 hosts: self.hosts(),
                 years: values.number::<u32>("self-signed-cert-validity").max(1),
             }),
-            authorities,
-            clients: match is_required {
-                true => Clients::Required,
-                false => Clients::Unasked,
+            ca_file: authorities,
+            client_auth: match is_required {
+                true => ClientAuthMode::Required,
+                false => ClientAuthMode::Disabled,
             },
-            names_users: client_cert_auth && !self.is_peer,
-            trusts_any_server: is_self_signed,
-            revoked: optional_path(values.string(&named_flag("crl-file"))),
+            common_name_is_user: client_cert_auth && !self.is_peer,
+            insecure_skip_verify: is_self_signed,
+            crl_file: optional_path(values.string(&named_flag("crl-file"))),
             allowed,
             protocol: protocol.clone(),
-            is_between_members: self.is_peer,
+            is_peer: self.is_peer,
             ..Settings::default()
         }))
     }
@@ -151,7 +153,7 @@ impl Listeners<'_> {
         let advertised = self
             .advertised
             .iter()
-            .filter_map(|url| url::host_of(url).ok());
+            .filter_map(|url| url::parse_host_port(url).ok());
         let mut hosts: Vec<_> = bound
             .map(|ip| ip.to_string())
             .chain(advertised.map(|(host, _)| host.to_owned()))

@@ -253,7 +253,7 @@ fn only_the_storage_version_is_served_while_the_webhook_is_down() {
     let error_for = |version: &str| {
         format!(
             "conversion webhook for example.com/{version}, Kind=Door failed: Post \
-             \"https://127.0.0.1:{port}/convert?timeout=30s\": dial tcp 127.0.0.1:{port}: connect: connection refused"
+             \"https://127.0.0.1:{port}/convert?timeout=30s\": connection refused"
         )
     };
     api.wait(&format!("{V2}/a"), |handle| {

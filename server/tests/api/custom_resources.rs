@@ -197,7 +197,7 @@ fn defaulting_cannot_exceed_the_object_size_limit() {
         part(json!("x".repeat(1_000)));
     api.send(&put(crd_path.as_str(), &crd)).ok(200);
     let response = api.send(&post(path, &task("new", many)));
-    response.assert_error_contains(413, "RequestEntityTooLarge", "larger than objects may be");
+    response.assert_error_contains(413, "RequestEntityTooLarge", "maximum object size");
     // The object is served without the defaults, so that it does not break lists.
     assert_eq!(api.read(path)["items"][0]["spec"]["parts"][0], json!({}));
     // Deleting the CRD still deletes it.

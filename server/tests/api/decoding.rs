@@ -5,12 +5,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use holdfast_machinery::json::{Map, Value, json};
 use holdfast_machinery::patch::{self, PatchType};
-use holdfast_machinery::printers::Include;
-use holdfast_machinery::scheme::schema::Schemas;
-use holdfast_machinery::scheme::{conversion, defaulting};
-use holdfast_machinery::serializer::decode::{Media, conform, decode};
-use holdfast_machinery::serializer::encode::protobuf::{Typed, Writer};
-use holdfast_machinery::{printers, validation};
+use holdfast_machinery::printers::IncludeObject;
+use holdfast_machinery::scheme::defaulting;
+use holdfast_machinery::scheme::schema::Models;
+use holdfast_machinery::serializer::decode::{MediaType, decode, decode_value as conform};
+use holdfast_machinery::serializer::encode::protobuf::{Encoder, MessageType};
+use holdfast_machinery::{conversion, printers};
 
 use crate::manifests::Manifest;
 use crate::mutate::{self, FORMATS, Format, Rng, mutated};
@@ -18,11 +18,11 @@ use crate::mutate::{self, FORMATS, Format, Rng, mutated};
 /// Number of bodies per run. The `BODIES` environment variable overrides it.
 const BODIES: usize = 20_000;
 
-fn media(format: Format) -> Media {
+fn media(format: Format) -> MediaType {
     match format {
-        Format::Json => Media::Json,
-        Format::Yaml => Media::Yaml,
-        Format::Protobuf => Media::Protobuf,
+        Format::Json => MediaType::Json,
+        Format::Yaml => MediaType::Yaml,
+        Format::Protobuf => MediaType::Protobuf,
     }
 }
 
@@ -65,7 +65,7 @@ fn without_zeros(value: Value) -> Value {
 /// Returns whether a body is accepted, and checks that an accepted body round-trips.
 fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     let kind = manifest.kind;
-    let schemas = Schemas::builtin();
+    let schemas = Models::builtin();
     let Ok(decoded) = decode(media(format), body, schemas, kind.schema) else {
         return false;
     };
@@ -74,34 +74,34 @@ fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         return false;
     }
     prepare(manifest, &mut object);
-    defaulting::fill(kind, &mut object);
-    defaulting::prepare_create(kind, &mut object);
-    let _ = printers::table_of_one(
+    defaulting::set_defaults(kind, &mut object);
+    defaulting::prepare_for_create(kind, &mut object);
+    let _ = printers::object_table(
         kind,
         &object,
-        Include::Object,
+        IncludeObject::Object,
         true,
         json!({}),
         1_767_323_045,
     );
-    if !validation::created(kind, &object).is_empty() {
+    if !holdfast_machinery::strategy::validate_create(kind, &object).is_empty() {
         return false;
     }
     // The object must round-trip through every decoder.
     let text = object.to_string();
     let again: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(again, object, "parsed again");
-    let strict = decode(Media::Json, text.as_bytes(), schemas, kind.schema).unwrap();
-    assert_eq!(strict.faults, Vec::<String>::new());
+    let strict = decode(MediaType::Json, text.as_bytes(), schemas, kind.schema).unwrap();
+    assert_eq!(strict.strict_errors, Vec::<String>::new());
     assert_eq!(strict.value, object, "decoded again");
     let conforming = conform(object.clone(), schemas, kind.schema.unwrap()).unwrap();
     assert_eq!(conforming.value, object, "checked against the schema again");
     let mut typed = Vec::new();
-    let of = Typed::of(&kind.api_version(), &kind.kind).unwrap();
-    let written = Writer::default().object(of, text.as_bytes(), &mut typed);
+    let of = MessageType::for_kind(&kind.api_version(), &kind.kind).unwrap();
+    let written = Encoder::default().encode(of, text.as_bytes(), &mut typed);
     written.unwrap();
-    let typed = decode(Media::Protobuf, &typed, schemas, kind.schema).unwrap();
-    assert_eq!(typed.faults, Vec::<String>::new());
+    let typed = decode(MediaType::Protobuf, &typed, schemas, kind.schema).unwrap();
+    assert_eq!(typed.strict_errors, Vec::<String>::new());
     let normalize = |object: &Value| {
         let mut object = without_zeros(object.clone());
         // Protobuf omits the kind of embedded objects.
@@ -119,12 +119,12 @@ fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         "read from protobuf"
     );
     let mut filled = object.clone();
-    defaulting::fill(kind, &mut filled);
-    defaulting::prepare_update(kind, &mut filled, &object);
+    defaulting::set_defaults(kind, &mut filled);
+    defaulting::prepare_for_update(kind, &mut filled, &object);
     assert_eq!(filled, object, "defaulted again");
     // Some resources require a resourceVersion on update.
     filled["metadata"]["resourceVersion"] = json!("1");
-    let errors = validation::updated(kind, &filled, &filled, "");
+    let errors = holdfast_machinery::strategy::validate_update(kind, &filled, &filled, "");
     assert!(errors.is_empty(), "updated with itself: {errors:?}");
     let mut stored = object.clone();
     conversion::to_stored(kind, &mut stored);
@@ -136,8 +136,8 @@ fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
 /// Applies a random patch and returns whether the result is accepted.
 fn is_patch_accepted(rng: &mut Rng, manifest: &Manifest) -> bool {
     let patch = mutated(rng, Format::Json, &manifest.object);
-    let schemas = Schemas::builtin();
-    let Ok(patch) = decode(Media::Json, &patch, schemas, None) else {
+    let schemas = Models::builtin();
+    let Ok(patch) = decode(MediaType::Json, &patch, schemas, None) else {
         return false;
     };
     let patch_type = *rng.pick(&[PatchType::Merge, PatchType::Strategic, PatchType::Json]);
@@ -146,7 +146,7 @@ fn is_patch_accepted(rng: &mut Rng, manifest: &Manifest) -> bool {
         _ => patch.value,
     };
     let crd = manifest.kind.schema;
-    let mut old = Value::of(&manifest.object);
+    let mut old = Value::from_serialize(&manifest.object);
     let patched = patch::apply(patch_type, &old, &value, schemas, crd);
     let Ok(patched) = patched else {
         return false;
@@ -160,9 +160,9 @@ fn is_patch_accepted(rng: &mut Rng, manifest: &Manifest) -> bool {
     let mut object = conforming.value;
     prepare(manifest, &mut old);
     prepare(manifest, &mut object);
-    defaulting::fill(manifest.kind, &mut object);
-    defaulting::prepare_update(manifest.kind, &mut object, &old);
-    validation::updated(manifest.kind, &object, &old, "").is_empty()
+    defaulting::set_defaults(manifest.kind, &mut object);
+    defaulting::prepare_for_update(manifest.kind, &mut object, &old);
+    holdfast_machinery::strategy::validate_update(manifest.kind, &object, &old, "").is_empty()
 }
 
 #[test]

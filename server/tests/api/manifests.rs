@@ -1,8 +1,8 @@
 //! Sample manifests, modeled on public examples.
 
-use holdfast_machinery::scheme::kind::{Kind, Kinds};
-use holdfast_machinery::scheme::schema::Schemas;
-use holdfast_machinery::serializer::decode::{Media, decode};
+use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
+use holdfast_machinery::scheme::schema::Models;
+use holdfast_machinery::serializer::decode::{MediaType, decode};
 use serde_json::Value;
 
 const FILES: [&str; 6] = [
@@ -18,7 +18,7 @@ const FILES: [&str; 6] = [
 pub(crate) struct Manifest {
     pub(crate) yaml: String,
     pub(crate) object: Value,
-    pub(crate) kind: &'static Kind,
+    pub(crate) kind: &'static ApiResource,
 }
 
 impl Manifest {
@@ -29,11 +29,11 @@ impl Manifest {
             .map(|yaml| {
                 let yaml = yaml.replace("NAMESPACE", namespace);
                 // Use the server's decoder, the only one that parses numbers with a leading 0 as octal.
-                let object = decode(Media::Yaml, yaml.as_bytes(), Schemas::builtin(), None);
+                let object = decode(MediaType::Yaml, yaml.as_bytes(), Models::builtin(), None);
                 let object = serde_json::to_value(object.unwrap().value).unwrap();
                 let (group, version) = Self::group_version(&object);
                 let kind = object["kind"].as_str().unwrap();
-                let kind = Kinds::builtin().named(group, version, kind);
+                let kind = Scheme::builtin().find_kind(group, version, kind);
                 Self {
                     kind: kind.unwrap_or_else(|| panic!("{yaml}")),
                     yaml,

@@ -1,6 +1,6 @@
 //! Protobuf responses are equivalent to JSON responses. The encoder's own tests cover the exact bytes.
 
-use holdfast_machinery::serializer::encode::protobuf::{Typed, Writer};
+use holdfast_machinery::serializer::encode::protobuf::{Encoder, MessageType};
 use serde_json::{Value, json};
 
 use super::harness::{Api, config_map};
@@ -10,9 +10,9 @@ use super::manifests::Manifest;
 const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 
 fn to_protobuf(json: &[u8]) -> Vec<u8> {
-    let typed = Typed::named_by(json).unwrap();
+    let typed = MessageType::for_object(json).unwrap();
     let mut out = Vec::new();
-    Writer::default().object(typed, json, &mut out).unwrap();
+    Encoder::default().encode(typed, json, &mut out).unwrap();
     out
 }
 
@@ -39,11 +39,13 @@ fn frame(watch: &mut Watch) -> Vec<u8> {
 /// Encodes a watch event as [`frame`] returns it.
 fn event(event_type: &str, object: &Value) -> Vec<u8> {
     let json = object.to_string();
-    let typed = Typed::named_by(json.as_bytes()).unwrap();
+    let typed = MessageType::for_object(json.as_bytes()).unwrap();
     let (mut encoded, mut out) = (Vec::new(), Vec::new());
-    let mut writer = Writer::default();
-    writer.object(typed, json.as_bytes(), &mut encoded).unwrap();
-    holdfast_machinery::serializer::encode::protobuf::event(event_type, &encoded, &mut out);
+    let mut writer = Encoder::default();
+    writer.encode(typed, json.as_bytes(), &mut encoded).unwrap();
+    holdfast_machinery::serializer::encode::protobuf::encode_watch_event(
+        event_type, &encoded, &mut out,
+    );
     out.split_off(4)
 }
 

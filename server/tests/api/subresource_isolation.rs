@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_machinery::scheme::kind::Kinds;
+use holdfast_machinery::scheme::api_resource::Scheme;
 use serde_json::{Value, json};
 
 use crate::harness::{Api, NAMESPACES};
@@ -79,7 +79,7 @@ fn every_subresource_changes_only_its_own_fields() {
         paths.push(format!("{collection}/{}", name.as_str().unwrap()));
     }
     // Subresources with a different kind, such as `scale`, cannot carry the object's fields.
-    let writable = |kind: &holdfast_machinery::scheme::kind::Kind| -> Vec<String> {
+    let writable = |kind: &holdfast_machinery::scheme::api_resource::ApiResource| -> Vec<String> {
         let all = kind.subresources.iter();
         let same_kind =
             all.filter(|one| one.kind.is_none() && one.verbs.iter().any(|verb| verb == "update"));
@@ -89,7 +89,7 @@ fn every_subresource_changes_only_its_own_fields() {
         let mut stored = api.read(&path);
         let version = stored["apiVersion"].as_str().unwrap();
         let (group, version) = version.rsplit_once('/').unwrap_or(("", version));
-        let kind = Kinds::builtin().named(group, version, stored["kind"].as_str().unwrap());
+        let kind = Scheme::builtin().find_kind(group, version, stored["kind"].as_str().unwrap());
         let kind = kind.unwrap();
         let mut all = Vec::new();
         for part in ["spec", "status"] {
@@ -125,7 +125,7 @@ fn every_subresource_changes_only_its_own_fields() {
             }
         }
     }
-    let kinds = Kinds::builtin().all().iter();
+    let kinds = Scheme::builtin().all().iter();
     let all = kinds.flat_map(|kind| {
         writable(kind)
             .into_iter()

@@ -127,7 +127,7 @@ impl Scenario {
     /// data is missing once the leader returns.
     async fn assert_no_data_loss(mut self) {
         let victim = self.cluster.node(self.victim);
-        victim.wait_for_log("is quarantined: its data folder was lost, or is an old copy");
+        victim.wait_for_log("is quarantined: its data directory was lost, or is an old copy");
         // The victim keeps running, and its errors explain why it does not serve requests.
         let (_, text) = etcdctl(victim, &["get", "precious"]);
         assert!(text.contains("is quarantined"), "{text}");
@@ -162,7 +162,7 @@ impl Scenario {
         // The quarantine survives a restart.
         self.stop(self.victim);
         let mut again = self.cluster.launch(self.victim);
-        again.wait_for_log("is quarantined: its data folder was lost, or is an old copy");
+        again.wait_for_log("is quarantined: its data directory was lost, or is an old copy");
         assert!(again.terminate().success());
     }
 }

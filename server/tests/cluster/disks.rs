@@ -61,10 +61,10 @@ async fn leader_with_a_slow_disk_transfers_leadership() {
     let line = tokio::task::block_in_place(|| {
         cluster
             .node(0)
-            .wait_for_log("handing leadership to another member")
+            .wait_for_log("transferring leadership to another member")
     });
     assert!(
-        line.contains("syncs of its disk take longer than an election"),
+        line.contains("its fsyncs take longer than the election timeout"),
         "{line}"
     );
     writes.abort();

@@ -7,13 +7,14 @@ use futures_util::{StreamExt as _, stream};
 use holdfast_client::ListOptions;
 use holdfast_proto::command::membership::Voters;
 use holdfast_proto::command::{Batch, Command, Membership};
-use holdfast_proto::peer::append_reply::Result as Appended;
+use holdfast_proto::peer::append_response::Result as Appended;
 use holdfast_proto::peer::entry::Payload;
 use holdfast_proto::peer::peer_client::PeerClient;
 use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
 use holdfast_proto::peer::{
-    AppendRequest, Entry, ForwardRequest, HashRequest, HealthRequest, HelloRequest, LeasesRequest,
-    LogId, ReadIndexRequest, Remembered, SnapshotRequest, TransferLeaderRequest, Vote, VoteRequest,
+    AppendRequest, Entry, ForwardRequest, HandshakeRequest, HashRequest, HealthRequest,
+    LeasesRequest, LogId, PeerProgress, ReadIndexRequest, SnapshotRequest, TransferLeaderRequest,
+    Vote, VoteRequest,
 };
 use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use prost::Message as _;
@@ -138,7 +139,7 @@ impl Forger {
             };
         }
         let command = Command {
-            member: self.member(),
+            member_id: self.member(),
             sequence: self.number(),
             ..Command::default()
         };
@@ -153,24 +154,24 @@ impl Forger {
         }
     }
 
-    fn remembered(&mut self) -> Remembered {
-        Remembered {
-            boot: self.number(),
+    fn remembered(&mut self) -> PeerProgress {
+        PeerProgress {
+            boot_count: self.number(),
             term: self.number(),
-            last: self.maybe(Self::id),
+            last_log_id: self.maybe(Self::id),
             leader_term: self.number(),
-            starts: self.several(Self::number),
-            member: self.member(),
-            level: self.rng.random(),
+            boot_ids: self.several(Self::number),
+            member_id: self.member(),
+            feature_level: self.rng.random(),
         }
     }
 
     fn append(&mut self) -> AppendRequest {
         AppendRequest {
             vote: self.maybe(Self::vote),
-            previous: self.maybe(Self::id),
+            prev_log_id: self.maybe(Self::id),
             entries: self.several(Self::entry),
-            committed: self.maybe(Self::id),
+            leader_commit: self.maybe(Self::id),
         }
     }
 
@@ -232,7 +233,7 @@ impl Forger {
                 vote,
                 VoteRequest {
                     vote: self.maybe(Self::vote),
-                    last: self.maybe(Self::id),
+                    last_log_id: self.maybe(Self::id),
                     is_transfer: self.rng.random(),
                     is_pre_vote: self.rng.random(),
                 }
@@ -241,8 +242,8 @@ impl Forger {
                 transfer_leader,
                 TransferLeaderRequest {
                     vote: self.maybe(Self::vote),
-                    to: self.member(),
-                    last: self.maybe(Self::id),
+                    transferee: self.member(),
+                    last_log_id: self.maybe(Self::id),
                 }
             ),
             6 => unary!(read_index, ReadIndexRequest {}),
@@ -251,7 +252,7 @@ impl Forger {
                 leases,
                 LeasesRequest {
                     renew: self.several(Self::signed),
-                    look: self.signed(),
+                    time_to_live_id: self.signed(),
                 }
             ),
             9 => stream!(
@@ -264,8 +265,8 @@ impl Forger {
             10 => stream!(snapshot, self.several(Self::snapshot)),
             11 => unary!(
                 hello,
-                HelloRequest {
-                    remembered: self.maybe(Self::remembered),
+                HandshakeRequest {
+                    expected_progress: self.maybe(Self::remembered),
                     applied: self.maybe(Self::id),
                 }
             ),
@@ -273,8 +274,8 @@ impl Forger {
                 hash,
                 HashRequest {
                     revision: self.signed(),
-                    differs: self.rng.random(),
-                    applied: self.number(),
+                    mismatch_detected: self.rng.random(),
+                    applied_index: self.number(),
                 }
             ),
         }
@@ -361,7 +362,7 @@ async fn oversized_peer_request_is_rejected() {
     // The request has no sender ID, because the message is decoded before the sender is checked.
     let long = LeasesRequest {
         renew: vec![1; 5 << 20],
-        look: 0,
+        time_to_live_id: 0,
     };
     let rejected = PeerClient::new(channel).leases(long).await.unwrap_err();
     assert!(rejected.message().contains("too large"), "{rejected}");
@@ -382,9 +383,7 @@ async fn member_rejects_peer_requests_with_its_own_id() {
     let channel = holdfast_client::raw::connect(peer).await.unwrap().channel();
     let rejected = PeerClient::new(channel).forward(request).await.unwrap_err();
     assert!(
-        rejected
-            .message()
-            .contains("which is the member that it calls"),
+        rejected.message().contains("which is the callee's own ID"),
         "{rejected}"
     );
 }

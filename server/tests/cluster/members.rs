@@ -288,7 +288,7 @@ async fn member_removed_while_down_exits_on_restart() {
     retry_etcdctl(&cluster.node(leader).endpoint, &["member", "remove", &id]);
     cluster
         .node(leader)
-        .wait_for_log("sending no more of the log to a removed member");
+        .wait_for_log("stopped replicating to a removed member");
     let (code, log) = cluster.launch(removed).wait();
     let last = log.last().unwrap();
     assert!(
@@ -495,7 +495,7 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
     fill(600).await;
     cluster
         .node(lagging)
-        .wait_for_log("installed the leader's state");
+        .wait_for_log("installed a snapshot from the leader");
     cluster.await_ready(lagging);
     fill(700).await;
     cluster.wait_for_consistency().await;
@@ -525,9 +525,9 @@ fn a_peer_of_another_cluster_is_rejected_and_logged_once() {
             &format!("x={peer_url},a={}", cluster.peers[0]),
         ],
     );
-    cluster.node(0).wait_for_log("refused a peer");
+    cluster.node(0).wait_for_log("rejected a peer");
     std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(cluster.node(0).logged("refused a peer").len(), 1);
+    assert_eq!(cluster.node(0).logged("rejected a peer").len(), 1);
     drop(foreign);
 }
 
@@ -561,15 +561,12 @@ async fn an_unknown_peer_is_rejected_and_logged_once() {
             .await
             .unwrap_err();
         assert_eq!(error.code(), tonic::Code::FailedPrecondition);
-        assert!(
-            error.message().contains("dead is not known here"),
-            "{error}"
-        );
+        assert!(error.message().contains("dead is unknown"), "{error}");
     }
     let node = cluster.node(0);
-    node.wait_for_log("refused a peer");
-    assert_eq!(node.logged("refused a peer").len(), 1);
-    assert_eq!(node.logged("not known as a member here").len(), 1);
+    node.wait_for_log("rejected a peer");
+    assert_eq!(node.logged("rejected a peer").len(), 1);
+    assert_eq!(node.logged("not in the member table").len(), 1);
 }
 
 /// A lease with the key [`Self::KEY`] attached.

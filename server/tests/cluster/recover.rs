@@ -155,8 +155,8 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     std::fs::rename(&aside, cluster.path(returning)).unwrap();
     let term = reader.status().await.unwrap().raft_term;
     let mut old = cluster.launch(returning);
-    let rejection = survivor_node.wait_for_log("refused a peer");
-    assert!(rejection.contains(" is of cluster "), "{rejection}");
+    let rejection = survivor_node.wait_for_log("rejected a peer");
+    assert!(rejection.contains(" belongs to cluster "), "{rejection}");
     tokio::time::sleep(QUIET_PERIOD).await;
     reader.put("beside", "value").await.unwrap();
     assert_eq!(reader.status().await.unwrap().raft_term, term);
@@ -213,7 +213,7 @@ fn recover_rejects_a_missing_data_dir_and_leaves_a_single_member_unchanged() {
     let (code, _, error) = recover(&path, &["--yes"]);
     assert_eq!(code, Some(1));
     assert!(
-        error.starts_with("holdfast recover: no data folder at "),
+        error.starts_with("holdfast recover: no data directory at "),
         "{error}"
     );
     assert!(!path.exists());

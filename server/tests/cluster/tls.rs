@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     MemberAddRequest, MemberRemoveRequest, MoveLeaderRequest,
 };
 use holdfast_proto::peer::peer_client::PeerClient;
-use holdfast_proto::peer::{AppendRequest, HelloRequest, MembersRequest, Vote};
+use holdfast_proto::peer::{AppendRequest, HandshakeRequest, MembersRequest, Vote};
 use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::{Cluster, NAMES, Node, check, eventually, eventually_async};
 use tonic::transport::Channel;
@@ -91,7 +91,7 @@ async fn handshake(
 ) -> Result<(), String> {
     let to = cluster.status(0).await;
     let request = as_member(
-        HelloRequest::default(),
+        HandshakeRequest::default(),
         &to,
         cluster.status(claimed_index).await.member_id,
     );

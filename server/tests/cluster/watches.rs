@@ -156,7 +156,7 @@ async fn a_watch_sees_every_change_once_when_its_member_installs_a_snapshot() {
     }
     cluster
         .node(lagging)
-        .wait_for_log("installed the leader's state");
+        .wait_for_log("installed a snapshot from the leader");
     cluster.put(leader, "small", "last").await;
 
     let missed = (1..70).map(|tenth| (tenth * 10).to_string());

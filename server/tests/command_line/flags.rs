@@ -342,7 +342,7 @@ fn a_stopped_nodes_log_can_be_dumped() {
     let (code, _, error) = run(&["dump", &format!("{data_dir}/nothing")]);
     assert_eq!(code, Some(1));
     assert!(
-        error.starts_with("holdfast dump: no data folder at "),
+        error.starts_with("holdfast dump: no data directory at "),
         "{error}"
     );
 
@@ -381,7 +381,7 @@ fn a_killed_node_starts_again_with_a_higher_boot_counter() {
         let line = node
             .lines
             .iter()
-            .find(|line| line["msg"] == "opened the data folder")
+            .find(|line| line["msg"] == "opened the data directory")
             .unwrap();
         (
             line["boot"].as_u64().unwrap(),

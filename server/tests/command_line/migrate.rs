@@ -372,9 +372,9 @@ fn migration_guide_commands_work_and_preserve_the_data() {
 
     let [prepare] = blocks("Prepare");
     let [rehearse] = blocks("Rehearse");
-    let [stop, save, to_holdfast, compare, start, undo] = blocks("Move");
-    let [leave, join] = blocks("One machine after the other");
-    let [to_etcd, clean_up] = blocks("The way back");
+    let [stop, save, to_holdfast, compare, start, undo] = blocks("Migrate");
+    let [leave, join] = blocks("Migrate one machine at a time");
+    let [to_etcd, clean_up] = blocks("Migrate back to etcd");
     assert_eq!(
         GUIDE.matches("```bash").count(),
         12,

@@ -8,8 +8,8 @@ use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{StateEngine, Step};
+use holdfast_state::schema;
 use holdfast_state::schema::Family;
-use holdfast_state::{schema, snapshot};
 use holdfast_testkit::{Node, eventually, eventually_async, http};
 use tonic::{Code, Request};
 
@@ -64,7 +64,7 @@ fn disk(data: &Path, before: i64) -> Disk {
             Step::Next
         })
         .unwrap();
-    let compacted = snapshot::durable(&engine)
+    let compacted = holdfast_state::engine::meta::durable(&engine)
         .unwrap()
         .unwrap()
         .compact_revision;

@@ -277,7 +277,7 @@ fn a_snapshot_is_an_etcd_database_in_lines_of_json() {
     assert_eq!(digest, &Sha256::digest(file)[..]);
     let database = Database::open(&file).unwrap();
     let keys = database.bucket(b"key").unwrap().unwrap();
-    let mut seen = database.seen();
+    let mut seen = database.visited();
     let mut items = keys.items(&mut seen);
     assert!(items.next().unwrap().unwrap().value.len() > 100_000);
     assert!(items.next().unwrap().is_none());

@@ -521,13 +521,13 @@ fn corrupt_and_foreign_snapshots_are_rejected_and_leave_no_data_dir() {
     };
     let mut flipped = valid.clone();
     flipped[5000] ^= 1;
-    assert!(restore(&flipped, &[]).contains("is damaged: its SHA-256 is"));
-    assert!(restore(&valid[..valid.len() - 512], &[]).contains("is damaged"));
+    assert!(restore(&flipped, &[]).contains("is corrupt: its SHA-256 is"));
+    assert!(restore(&valid[..valid.len() - 512], &[]).contains("is corrupt"));
     assert!(restore(&valid[..valid.len() - 1], &[]).contains("has no digest at its end"));
     let truncated = &valid[..valid.len() - 8192 - 32];
     assert!(
         restore(truncated, &["--skip-hash-check"])
-            .contains("the file is cut off: it should have 36864 bytes and has 28672")
+            .contains("the file is truncated: expected 36864 bytes, found 28672")
     );
     assert!(restore(b"", &["--skip-hash-check"]).contains("this is not an etcd database"));
     assert!(restore(&[7; 40_000], &["--skip-hash-check"]).contains("this is not an etcd database"));
@@ -536,7 +536,7 @@ fn corrupt_and_foreign_snapshots_are_rejected_and_leave_no_data_dir() {
             .contains("cannot open /nowhere/file.db")
     );
     fs::write(&file, &flipped).unwrap();
-    assert!(run_err(&["status", text(&file)]).contains("is damaged"));
+    assert!(run_err(&["status", text(&file)]).contains("is corrupt"));
 
     // A non-empty directory is left untouched.
     fs::create_dir(&data).unwrap();
@@ -743,7 +743,7 @@ async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
     drop(node);
 
     let mut nodes = restored(&dir.path().join("other"), [&early, &early, &late]);
-    nodes[2].wait_for_log("is of cluster");
+    nodes[2].wait_for_log("belongs to cluster");
     for node in &mut nodes[..2] {
         node.wait_for_log("ready to serve client requests");
         let client = holdfast_client::raw::connect(node.endpoint.clone())

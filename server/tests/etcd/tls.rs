@@ -119,7 +119,7 @@ fn connector(ca: &CertificateAuthority, name: &str) -> Arc<Tls> {
             certificate: ca.file(&format!("{name}.crt")).into(),
             key: ca.file(&format!("{name}.key")).into(),
         }),
-        authorities: Some(ca.file("ca.crt").into()),
+        ca_file: Some(ca.file("ca.crt").into()),
         ..Settings::default()
     };
     Tls::open(settings).unwrap()
@@ -222,7 +222,7 @@ async fn every_client_type_works_with_a_client_certificate() {
 /// Returns a TLS connector without a client certificate.
 fn anonymous_connector(ca: &CertificateAuthority) -> Arc<Tls> {
     let settings = Settings {
-        authorities: Some(ca.file("ca.crt").into()),
+        ca_file: Some(ca.file("ca.crt").into()),
         ..Settings::default()
     };
     Tls::open(settings).unwrap()
@@ -288,7 +288,7 @@ async fn watch_survives_certificate_rotation() {
     );
     secure
         .node
-        .wait_for_log("certificates have changed; new connections use the new ones");
+        .wait_for_log("reloaded certificates; new connections use them");
 
     // This client could no longer connect, but its existing connection stays open.
     CertificateAuthority::new(Path::new(&secure.ca.file("")), "ca");
@@ -344,7 +344,7 @@ async fn tls_flags_accept_the_same_clients_as_etcd() {
     CertificateAuthority::new(dir.path(), "elsewhere").issue("foreign", &["good.example"]);
     ca.revoke("crl", &["revoked"]);
     let old = Settings {
-        authorities: Some(ca.file("ca.crt").into()),
+        ca_file: Some(ca.file("ca.crt").into()),
         protocol: Protocol::new("", "TLS1.2", &[]).unwrap().0,
         ..Settings::default()
     };

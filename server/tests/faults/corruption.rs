@@ -126,7 +126,7 @@ pub(crate) async fn wait_for_sync_mark(data: &Path) {
 
 /// Returns the log line that reports the truncation of a torn tail.
 fn truncation_log_line(node: &mut Node) -> Value {
-    let line = node.wait_for_log("that a crash left unfinished");
+    let line = node.wait_for_log("truncated a torn write");
     serde_json::from_str(&line).unwrap()
 }
 
@@ -196,7 +196,7 @@ async fn a_flipped_byte_in_the_log_prevents_the_start_and_no_file_is_changed() {
         &error,
         &[
             "cannot open the raft log: ",
-            &format!("damaged in {} at byte {offset}: ", file.display()),
+            &format!("corrupt in {} at byte {offset}: ", file.display()),
             "checksum",
             "entries that were acknowledged may be lost",
             "nothing was changed",
@@ -206,7 +206,9 @@ async fn a_flipped_byte_in_the_log_prevents_the_start_and_no_file_is_changed() {
     );
     assert!(fs::read(&file).unwrap() == before);
     let corruption = records(&data);
-    let corruption = corruption.iter().find(|record| record["kind"] == "corruption");
+    let corruption = corruption
+        .iter()
+        .find(|record| record["kind"] == "corruption");
     assert_eq!(
         corruption.unwrap()["offset"],
         offset,
@@ -231,7 +233,7 @@ async fn a_missing_log_is_reported_and_not_replaced_by_a_new_one() {
     let fragments = [
         &*format!("there is no log in {}", wal.display()),
         "Is the disk mounted?",
-        "restore data folder and log from the same backup",
+        "restore the data directory and the log from the same backup",
     ];
     assert_contains_all(&startup_error(&data), &fragments);
     // An unmounted mount point is an empty directory.
@@ -328,7 +330,7 @@ async fn corrupt_database_is_reported_and_never_returns_wrong_data() {
     flip(&manifest, record_payload_offset(&original));
     assert_contains_all(
         &startup_error(&data),
-        &["cannot open the database in ", &database, "damaged"],
+        &["cannot open the database in ", &database, "corrupt"],
     );
     fs::remove_file(&manifest).unwrap();
     let name = manifest.file_name().unwrap().to_str().unwrap();
@@ -388,7 +390,7 @@ async fn corrupt_database_is_reported_and_never_returns_wrong_data() {
         // Corruption detected after Raft has started is logged on a separate line before the fatal one.
         let stop = log.iter().find(|line| line.contains("the node stops"));
         let message = format!("{}{}", stop.map_or("", String::as_str), last["error"]);
-        assert_contains_all(&message, &["the state database is damaged", name]);
+        assert_contains_all(&message, &["the state database is corrupt", name]);
         detected += 1;
         fs::write(file, &original).unwrap();
     }
@@ -424,7 +426,7 @@ async fn unusable_data_dir_is_rejected_with_a_one_line_reason() {
     assert_contains_all(
         &startup_error(&data),
         &[&format!(
-            "{} was written by a newer Holdfast (format 9, this one knows 2); start it with that version",
+            "{} was written by a newer Holdfast (format 9, this version supports 2); start it with that version",
             identity.display()
         )],
     );
@@ -454,7 +456,7 @@ fn read_only_data_dir_is_rejected_with_a_one_line_reason() {
         &startup_error_under(wrapper, &data),
         &[
             &format!("{} is not writable for this user", data.display()),
-            "make it belong to the user that runs holdfast, or choose another folder (--data-dir)",
+            "change its owner to the user that runs holdfast, or choose another directory (--data-dir)",
         ],
     );
     assert!(!data.exists());
@@ -504,7 +506,7 @@ async fn a_failed_sync_stops_the_node_and_nothing_is_acknowledged_after_it() {
     assert!(!text.contains("panicked"), "{text}");
     let stops: Vec<&String> = log
         .iter()
-        .filter(|line| line.contains("the node stops: it cannot keep its promises any more"))
+        .filter(|line| line.contains("the node stops because of a fatal error"))
         .collect();
     let [stop] = stops[..] else {
         panic!("expected exactly one error line: {text}");

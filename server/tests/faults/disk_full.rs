@@ -171,7 +171,7 @@ async fn writes_are_rejected_on_a_full_disk_and_accepted_again_when_there_is_spa
         async move { client.kv().delete_range(delete("first")).await }
     })
     .await;
-    node.wait_for_log("the disk is full: every write is refused");
+    node.wait_for_log("the disk is full: every write is rejected");
     let value = read(&client, "first").await;
 
     // Restart with no free space at all.
@@ -283,7 +283,7 @@ async fn writes_that_slip_past_the_space_check_wait_and_no_acknowledged_one_is_l
     }
     eprintln!(
         "writes that hit the full disk: {} lines",
-        node.logged("a write met a full disk").len()
+        node.logged("a write is blocked on a full disk").len()
     );
     drop(client);
     node.kill();
@@ -317,8 +317,8 @@ async fn a_node_that_waits_for_space_can_be_stopped() {
         let (code, lines) = node.wait();
         assert_eq!(code, Some(0));
         let count = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
-        assert_eq!(count("cannot keep its promises"), 0, "{lines:#?}");
-        let waits = count("waited for space on the disk until the node was stopped");
+        assert_eq!(count("because of a fatal error"), 0, "{lines:#?}");
+        let waits = count("was waiting for disk space at shutdown");
         waited += waits;
         eprintln!(
             "round {round}: {} acknowledged, {waits} waited",

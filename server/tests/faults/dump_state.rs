@@ -131,7 +131,10 @@ fn dump_rejects_a_locked_or_missing_data_dir() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let (succeeded, _, error) = dump(&data, &[]);
-    assert!(!succeeded && error.contains("no data folder at"), "{error}");
+    assert!(
+        !succeeded && error.contains("no data directory at"),
+        "{error}"
+    );
     let node = Node::start(&data);
     let (succeeded, output, error) = dump(&data, &[]);
     assert!(!succeeded && output.is_empty(), "{output}");

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use holdfast_client::{Client, Keys};
 use holdfast_state::engine::StateEngine;
-use holdfast_state::engine::checkpoint::CHUNK;
-use holdfast_state::engine::dirs::Place;
+use holdfast_state::engine::checkpoint::MAX_CHUNK_BYTES;
+use holdfast_state::engine::dirs::DbDirs;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
-use holdfast_state::snapshot::{Arrived, Received};
-use holdfast_state::{Machine, Options};
+use holdfast_state::snapshot::{Received, ReceivedState};
+use holdfast_state::{Options, StateMachine};
 use holdfast_testkit::{Node, Signal};
 
 async fn connect(node: &Node) -> Client {
@@ -25,12 +25,13 @@ fn engine(dir: &Path) -> Arc<dyn StateEngine> {
 }
 
 /// Transfers the state of a stopped node to another one, as a snapshot from a peer.
-fn send(from: &Path, to: &Place) -> Received {
+fn send(from: &Path, to: &DbDirs) -> Received {
     let source = engine(&from.join("member/db"));
     let checkpoint = source.checkpoint().unwrap();
     let manifest = checkpoint.manifest().clone();
-    let mut receiver = holdfast_state::snapshot::Receiver::begin(&to.fresh(), manifest, 0).unwrap();
-    let mut buffer = vec![0; CHUNK];
+    let mut receiver =
+        holdfast_state::snapshot::Receiver::begin(&to.next_path(), manifest, 0).unwrap();
+    let mut buffer = vec![0; MAX_CHUNK_BYTES];
     for (number, file) in checkpoint.manifest().files.iter().enumerate() {
         let mut offset = 0;
         while offset < file.size {
@@ -62,13 +63,13 @@ async fn node_killed_after_a_snapshot_install_restarts_with_the_new_state() {
     assert!(receiver.terminate().success());
 
     let member = two.join("member");
-    let place = Place::open(&member).unwrap();
+    let place = DbDirs::open(&member).unwrap();
     let mut received = send(&one, &place);
-    let applied = received.name().applied;
+    let applied = received.meta().applied;
     {
         let current = engine(&place.current().unwrap());
-        let mut machine = Machine::open(current, Options::default()).unwrap();
-        let Arrived::Database(arrived) = received.arrived() else {
+        let mut machine = StateMachine::open(current, Options::default()).unwrap();
+        let ReceivedState::Database(arrived) = received.state() else {
             panic!("expected a database");
         };
         let arrived = arrived.to_owned();
@@ -77,14 +78,16 @@ async fn node_killed_after_a_snapshot_install_restarts_with_the_new_state() {
             place.switch(&arrived).unwrap();
             Ok(())
         };
-        machine.move_to(engine(&arrived), applied, switch).unwrap();
+        machine
+            .switch_engine(engine(&arrived), applied, switch)
+            .unwrap();
     }
     drop(place);
     // The receiver's log has only about three entries.
     fs::create_dir(member.join("checkpoint-3.tmp")).unwrap();
 
     let mut node = Node::start(&two);
-    node.wait_for_log("continues after that state");
+    node.wait_for_log("continue after the snapshot");
     assert!(!member.join("db").exists() && member.join("db-1").exists());
     assert!(!member.join("checkpoint-3.tmp").exists());
     let client = connect(&node).await;
@@ -97,7 +100,7 @@ async fn node_killed_after_a_snapshot_install_restarts_with_the_new_state() {
     drop(node);
 
     let mut node = Node::start(&two);
-    assert!(node.logged("continues after that state").is_empty());
+    assert!(node.logged("continue after the snapshot").is_empty());
     let client = connect(&node).await;
     let all = client.list(Keys::all()).await.unwrap();
     assert_eq!(all.kvs.len(), 51);

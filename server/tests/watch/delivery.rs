@@ -10,8 +10,8 @@ use holdfast_net::shard::Shards;
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_state::ChangeSet;
-use holdfast_store::runtime::{Exec, SystemClock, Threads};
-use holdfast_store::watch::{Hub, Identity, Options};
+use holdfast_store::internal::runtime::{SystemClock, ThreadExecutor, WorkerExecutor};
+use holdfast_store::internal::watch::{Hub, Identity, Options};
 use http_body_util::BodyExt;
 
 use super::harness::{Harness, Inbound, ResponseBody, open_stream};
@@ -78,7 +78,7 @@ fn deliver(options: Options, delay: Duration) {
         options,
         clock,
     );
-    let threads = Threads::default();
+    let threads = ThreadExecutor::default();
     threads.start("watch-hub", Box::new(worker));
     threads.start("watch-catch-up", Box::new(catch_up));
     let batches = harness.batches();
@@ -183,7 +183,7 @@ fn a_thousand_unread_streams_use_little_memory_and_get_every_event_once() {
         options,
         clock,
     );
-    let threads = Threads::default();
+    let threads = ThreadExecutor::default();
     threads.start("watch-hub", Box::new(worker));
     threads.start("watch-catch-up", Box::new(catch_up));
     let batches = harness.batches();

@@ -8,7 +8,7 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine, Visitor};
 use holdfast_state::schema::Family;
 use holdfast_state::{ChangeSet, StoreError};
-use holdfast_store::watch::Options;
+use holdfast_store::internal::watch::Options;
 use parking_lot::Mutex;
 
 use super::harness::{Client, Harness};
@@ -96,7 +96,7 @@ impl FaultLog {
         let reported = self.0.clone();
         harness
             .hub
-            .on_fault(move |reason| reported.lock().push(reason));
+            .on_error(move |reason| reported.lock().push(reason));
     }
 }
 

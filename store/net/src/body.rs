@@ -12,50 +12,50 @@ use http_body::{Frame, SizeHint};
 pub static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 static STATUS_OK: HeaderValue = HeaderValue::from_static("0");
 
-/// A body that is made elsewhere: by a call that answers in pieces, or an HTTP endpoint.
-pub type OtherBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = Infallible> + Send>>;
+/// A boxed body that cannot fail, such as that of a streaming RPC or an HTTP endpoint.
+pub type InfallibleBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = Infallible> + Send>>;
 
-/// A body that has no trailers to say that it failed, and breaks off instead.
-pub type FragileBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = BrokenOff> + Send>>;
+/// A boxed body that has no trailers to report a failure in, and aborts instead.
+pub type AbortableBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = BodyAborted> + Send>>;
 
-/// An answer that ends too early: its stream is reset, so that nobody takes it for a complete one.
+/// The response ended prematurely. Its stream is reset, so that the client cannot mistake it for a complete one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the answer broke off")]
-pub struct BrokenOff;
+#[error("the response body was aborted")]
+pub struct BodyAborted;
 
 /// A long message that is encoded chunk by chunk, as the connection polls for it.
 pub trait Chunks: Send {
-    /// The next chunk, or `None` after the last one.
+    /// Returns the next chunk, or `None` after the last one.
     fn next_chunk(&mut self) -> Option<Bytes>;
 
-    /// The number of bytes that have not been returned yet.
+    /// Returns the number of bytes that have not been returned yet.
     fn remaining(&self) -> usize;
 }
 
 /// The body of every response.
 pub enum Body {
-    /// Nothing: the headers say it all.
+    /// No body.
     Empty,
-    /// One whole gRPC message, then the trailers of success.
+    /// One complete gRPC message, followed by OK trailers.
     Message(Bytes),
-    /// Only the trailers of success are left.
+    /// Only the OK trailers remain.
     Trailers,
-    /// One gRPC message in pieces, then the trailers of success.
+    /// One gRPC message in chunks, followed by OK trailers.
     Chunked(Box<dyn Chunks>),
-    /// Anything that is not worth a case of its own on the hot path.
-    Other(OtherBody),
-    /// The same for a body that may break off.
-    Fragile(FragileBody),
+    /// Any other body. These are not on the hot path.
+    Other(InfallibleBody),
+    /// Any other body that may abort.
+    Abortable(AbortableBody),
 }
 
 impl http_body::Body for Body {
     type Data = Bytes;
-    type Error = BrokenOff;
+    type Error = BodyAborted;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
         let body = self.get_mut();
         let frame = match body {
             Self::Empty => None,
@@ -66,20 +66,20 @@ impl http_body::Body for Body {
             }
             Self::Trailers => {
                 *body = Self::Empty;
-                Some(Frame::trailers(success()))
+                Some(Frame::trailers(ok_trailers()))
             }
             Self::Chunked(chunks) => match chunks.next_chunk() {
                 Some(chunk) => Some(Frame::data(chunk)),
                 None => {
                     *body = Self::Empty;
-                    Some(Frame::trailers(success()))
+                    Some(Frame::trailers(ok_trailers()))
                 }
             },
             Self::Other(other) => {
                 let polled = other.as_mut().poll_frame(context);
                 return polled.map_err(|never| match never {});
             }
-            Self::Fragile(fragile) => return fragile.as_mut().poll_frame(context),
+            Self::Abortable(abortable) => return abortable.as_mut().poll_frame(context),
         };
         Poll::Ready(frame.map(Ok))
     }
@@ -88,16 +88,16 @@ impl http_body::Body for Body {
         match self {
             Self::Empty => true,
             Self::Other(other) => other.is_end_stream(),
-            Self::Fragile(fragile) => fragile.is_end_stream(),
+            Self::Abortable(abortable) => abortable.is_end_stream(),
             Self::Message(_) | Self::Trailers | Self::Chunked(_) => false,
         }
     }
 
-    /// Bodies of gRPC give no exact size: it would cost a `content-length` header.
+    /// gRPC bodies report no exact size, because that would add a `content-length` header.
     fn size_hint(&self) -> SizeHint {
         match self {
             Self::Other(other) => other.size_hint(),
-            Self::Fragile(fragile) => fragile.size_hint(),
+            Self::Abortable(abortable) => abortable.size_hint(),
             Self::Empty | Self::Message(_) | Self::Trailers | Self::Chunked(_) => {
                 SizeHint::default()
             }
@@ -105,8 +105,8 @@ impl http_body::Body for Body {
     }
 }
 
-/// The trailers of a call that succeeded.
-pub fn success() -> HeaderMap {
+/// Returns the trailers of a successful call.
+pub fn ok_trailers() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS.clone(), STATUS_OK.clone());
     trailers

@@ -1,4 +1,4 @@
-//! A connection to a member, on which the generated clients of gRPC make their calls.
+//! Outgoing HTTP/2 connections for the generated gRPC clients.
 
 use std::future::Future;
 use std::io;
@@ -22,9 +22,9 @@ use tonic::body::Body;
 
 use crate::BoxFuture;
 use crate::tls::Tls;
-use crate::url::{host_of, unix_path};
+use crate::url::{parse_host_port, unix_path};
 
-/// Several requests with entries fit, so that the leader need not wait for the follower after each one.
+/// The flow control window. It fits several append requests, so the leader need not wait for the follower after each.
 const WINDOW: u32 = 16 << 20;
 
 /// A byte stream to a server.
@@ -32,20 +32,20 @@ pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// Makes a byte stream to an address.
+/// Opens byte streams to URLs.
 pub trait Connector: Send + Sync + 'static {
-    /// Connects. The caller sets a time limit.
+    /// Connects to `url`. The caller applies a timeout.
     fn connect(&self, url: &str) -> BoxFuture<io::Result<Box<dyn Io>>>;
 }
 
-/// Connects by TCP or to a unix socket, with TLS if the address says `https` or `unixs`.
+/// Connects over TCP or a Unix socket, with TLS if the scheme is `https` or `unixs`.
 #[derive(Clone, Default)]
 pub struct Dialer {
     tls: Option<Arc<Tls>>,
 }
 
 impl Dialer {
-    /// Connects with these certificates, or only without TLS if there are none.
+    /// Creates a dialer. Without `tls`, it can only open plaintext connections.
     pub fn new(tls: Option<Arc<Tls>>) -> Self {
         Self { tls }
     }
@@ -58,7 +58,7 @@ impl Connector for Dialer {
             let (stream, host) = match unix_path(&url) {
                 Some(path) => (Either::Right(UnixStream::connect(path).await?), "localhost"),
                 None => {
-                    let (host, port) = host_of(&url)
+                    let (host, port) = parse_host_port(&url)
                         .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
                     let socket = TcpStream::connect((host, port)).await?;
                     socket.set_nodelay(true)?;
@@ -69,9 +69,9 @@ impl Connector for Dialer {
                 return Ok(Box::new(stream) as Box<dyn Io>);
             }
             let tls = tls.ok_or_else(|| {
-                io::Error::other("this address uses TLS, and there are no certificates for it here")
+                io::Error::other("the URL uses TLS, but no certificates are configured")
             })?;
-            Ok(Box::new(Explained {
+            Ok(Box::new(AlertReporter {
                 stream: tls.connect(host, stream).await?,
                 failed: None,
             }) as Box<dyn Io>)
@@ -79,25 +79,25 @@ impl Connector for Dialer {
     }
 }
 
-/// A connection that says why it has ended, even if a write notices the end first.
+/// A TLS stream that reports the server's alert even if a write fails first.
 ///
-/// With TLS 1.3, a client learns that its certificate is refused when it has already begun to write. Whether the write
-/// fails first, or the refusal is read first, is chance. So after a failed write, what the server said is read first.
-/// HTTP/2 keeps the reason only if a read fails; so a failed write returns its error at the next call.
-struct Explained<S> {
+/// With TLS 1.3, the client has already started writing when its certificate is rejected, so the write error races with
+/// the alert. After a failed write, this stream therefore reads what the server sent first. HTTP/2 preserves the cause
+/// only for read errors, so the write error is deferred to the next call.
+struct AlertReporter<S> {
     stream: S,
     failed: Option<io::Error>,
 }
 
-impl<S: Io> Explained<S> {
+impl<S: Io> AlertReporter<S> {
     fn write<T>(
         &mut self,
         context: &mut Context<'_>,
         write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         while self.failed.is_some() {
-            let mut unused = [0; 256];
-            ready!(self.read(context, &mut ReadBuf::new(&mut unused)))?;
+            let mut discarded = [0; 256];
+            ready!(self.read(context, &mut ReadBuf::new(&mut discarded)))?;
         }
         match write(Pin::new(&mut self.stream), context) {
             Poll::Ready(Err(failed)) => {
@@ -124,7 +124,7 @@ impl<S: Io> Explained<S> {
     }
 }
 
-impl<S: Io> AsyncRead for Explained<S> {
+impl<S: Io> AsyncRead for AlertReporter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -134,7 +134,7 @@ impl<S: Io> AsyncRead for Explained<S> {
     }
 }
 
-impl<S: Io> AsyncWrite for Explained<S> {
+impl<S: Io> AsyncWrite for AlertReporter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -166,37 +166,37 @@ impl<S: Io> AsyncWrite for Explained<S> {
     }
 }
 
-/// The task that moves a connection's bytes. The caller must run it; it ends with the connection, and says why.
+/// The future that drives a connection. The caller must poll it. It resolves to the reason why the connection closed.
 ///
-/// With TLS 1.3, a client hears only here that the server refuses its certificate. So a caller must poll this before
-/// its call: the call's own error says less.
+/// With TLS 1.3, a rejected client certificate is reported only here. Poll this before the call itself, whose error is
+/// less specific.
 pub type Connection = Pin<Box<dyn Future<Output = io::Error> + Send>>;
 
-/// Why a connection has ended.
-pub fn reason(ended: hyper::Result<()>) -> io::Error {
+/// Converts the result of a connection into the reason why it closed.
+pub fn close_reason(ended: hyper::Result<()>) -> io::Error {
     ended.map_or_else(io::Error::other, |()| io::ErrorKind::ConnectionReset.into())
 }
 
-/// Connects to `url`. The connection ends if the other side gives no sign of life for as long as `patience`.
+/// Connects to `url`. `timeout` applies to connecting and to keepalive pings.
 pub async fn open(
     connector: &dyn Connector,
     url: &str,
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<(Channel, Connection)> {
-    let made = async {
+    let connect = async {
         let stream = connector.connect(url).await?;
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .initial_stream_window_size(WINDOW)
             .initial_connection_window_size(WINDOW)
             .max_frame_size(1 << 20)
-            .keep_alive_interval(patience / 2)
-            .keep_alive_timeout(patience)
+            .keep_alive_interval(timeout / 2)
+            .keep_alive_timeout(timeout)
             .keep_alive_while_idle(true)
             .handshake(TokioIo::new(stream))
             .await
             .map_err(io::Error::other)?;
-        let connection: Connection = Box::pin(async move { reason(connection.await) });
+        let connection: Connection = Box::pin(async move { close_reason(connection.await) });
         Ok((
             Channel {
                 sender,
@@ -206,12 +206,12 @@ pub async fn open(
             connection,
         ))
     };
-    tokio::time::timeout(patience, made)
+    tokio::time::timeout(timeout, connect)
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// The scheme and the authority, which HTTP/2 needs with each call.
+/// Returns the scheme and authority, which HTTP/2 requires in every request.
 fn base(url: &str) -> io::Result<(Scheme, Authority)> {
     if unix_path(url).is_some() {
         return Ok((Scheme::HTTP, Authority::from_static("localhost")));
@@ -222,11 +222,11 @@ fn base(url: &str) -> io::Result<(Scheme, Authority)> {
         .into_parts();
     uri.scheme
         .zip(uri.authority)
-        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "not the address of a host"))
+        .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the URL has no scheme or host"))
 }
 
-/// A body that adds the bytes of its data to `counter` as they pass.
-pub fn counted<B: http_body::Body<Data = Bytes>>(
+/// Wraps `body` so that the length of its data frames is added to `counter`.
+pub fn count_bytes<B: http_body::Body<Data = Bytes>>(
     body: B,
     counter: IntCounter,
 ) -> impl http_body::Body<Data = Bytes, Error = B::Error> {
@@ -247,8 +247,8 @@ pub struct Channel {
 }
 
 impl Channel {
-    /// The same channel, which also adds the bytes of its requests to `sent`.
-    pub fn counting(mut self, sent: IntCounter) -> Self {
+    /// Makes the channel add the bytes of its requests to `sent`.
+    pub fn with_sent_counter(mut self, sent: IntCounter) -> Self {
         self.sent = Some(sent);
         self
     }
@@ -271,7 +271,7 @@ impl tower_service::Service<http::Request<Body>> for Channel {
             *request.uri_mut() = uri;
         }
         if let Some(sent) = self.sent.clone() {
-            request = request.map(|body| Body::new(counted(body, sent)));
+            request = request.map(|body| Body::new(count_bytes(body, sent)));
         }
         Box::pin(self.sender.send_request(request))
     }

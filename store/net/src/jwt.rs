@@ -1,4 +1,4 @@
-//! JSON Web Tokens and their keys, for etcd's users and for those of the resource API. What a token means is not known here.
+//! JSON Web Tokens and their keys, for etcd authentication and the Kubernetes API. Claims are not interpreted here.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -16,9 +16,9 @@ use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
 use x509_parser::public_key::RSAPublicKey;
 
-/// How tokens are signed, and how that is checked.
+/// A signature algorithm.
 #[derive(Clone, Copy)]
-pub enum Method {
+pub enum JwtAlgorithm {
     /// `HS256`, `HS384` or `HS512`.
     Hmac(hmac::Algorithm),
     /// `RS*` or `PS*`: the padding for signing, and the matching verification.
@@ -33,7 +33,7 @@ pub enum Method {
 #[derive(Clone, Copy)]
 pub struct Curve {
     signing: &'static EcdsaSigningAlgorithm,
-    checking: &'static dyn VerificationAlgorithm,
+    verification: &'static dyn VerificationAlgorithm,
     /// The `AlgorithmIdentifier` of the curve, in DER.
     identifier: &'static [u8],
 }
@@ -45,9 +45,9 @@ const RSA: &[u8] = b"\x30\x0d\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x0
 const ED25519: &[u8] = b"\x30\x05\x06\x03\x2b\x65\x70";
 const P384: &[u8] = b"\x30\x10\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22";
 
-impl Method {
-    /// The algorithm with this `alg` name, if it is supported.
-    pub fn named(name: &str) -> Option<Self> {
+impl JwtAlgorithm {
+    /// Returns the algorithm with this `alg` name, if it is supported.
+    pub fn from_name(name: &str) -> Option<Self> {
         Some(match name {
             "HS256" => Self::Hmac(hmac::HMAC_SHA256),
             "HS384" => Self::Hmac(hmac::HMAC_SHA384),
@@ -78,12 +78,12 @@ impl Method {
             ),
             "ES256" => Self::Ecdsa(Curve {
                 signing: &signature::ECDSA_P256_SHA256_FIXED_SIGNING,
-                checking: &signature::ECDSA_P256_SHA256_FIXED,
+                verification: &signature::ECDSA_P256_SHA256_FIXED,
                 identifier: P256,
             }),
             "ES384" => Self::Ecdsa(Curve {
                 signing: &signature::ECDSA_P384_SHA384_FIXED_SIGNING,
-                checking: &signature::ECDSA_P384_SHA384_FIXED,
+                verification: &signature::ECDSA_P384_SHA384_FIXED,
                 identifier: P384,
             }),
             "EdDSA" => Self::Ed25519,
@@ -92,7 +92,7 @@ impl Method {
     }
 }
 
-/// A token, taken apart. Nothing in it is true until its signature is checked.
+/// A parsed token. Its contents must not be trusted until the signature is verified.
 #[derive(Clone)]
 pub struct Token<C = Value> {
     header: Value,
@@ -105,41 +105,41 @@ pub struct Token<C = Value> {
 }
 
 impl<C: DeserializeOwned> Token<C> {
-    /// None if the text is not such a token.
-    pub fn read(text: &str) -> Option<Self> {
+    /// Parses a token in compact serialization. Returns `None` if it is malformed.
+    pub fn parse(text: &str) -> Option<Self> {
         let (message, signature) = text.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
-        let read = |part: &str| {
+        let parse = |part: &str| {
             let json = URL_SAFE_NO_PAD.decode(part).ok()?;
             json.trim_ascii_start().starts_with(b"{").then_some(json)
         };
         Some(Self {
-            // `crit` names extensions that a reader must know, and none is known here.
-            header: serde_json::from_slice(&read(header)?)
+            // `crit` lists extensions that the recipient must understand, and none are supported.
+            header: serde_json::from_slice(&parse(header)?)
                 .ok()
                 .filter(|header: &Value| header["crit"].is_null())?,
-            claims: serde_json::from_slice(&read(claims)?).ok()?,
+            claims: serde_json::from_slice(&parse(claims)?).ok()?,
             message: message.to_owned(),
             signature: URL_SAFE_NO_PAD.decode(signature).ok()?,
         })
     }
 
-    /// How it says that it is signed, such as `ES256`.
-    pub fn method(&self) -> &str {
+    /// Returns the `alg` header, such as `ES256`.
+    pub fn algorithm(&self) -> &str {
         self.header["alg"].as_str().unwrap_or_default()
     }
 
-    /// Whether one of the keys has signed it. If it names one of them, the others are not tried.
+    /// Returns whether one of `keys` signed the token. If `kid` matches a key, the others are not tried.
     pub fn is_signed_by(&self, keys: &[PublicKey]) -> bool {
         let is_named = |key: &PublicKey| self.header["kid"] == *key.id;
         let names_one = keys.iter().any(is_named);
         keys.iter()
-            .any(|key| (!names_one || is_named(key)) && key.has_signed(self))
+            .any(|key| (!names_one || is_named(key)) && key.verifies(self))
     }
 }
 
-/// Makes a token.
-pub fn write(
+/// Encodes and signs a token.
+pub fn encode(
     header: &Value,
     claims: &impl Serialize,
     sign: impl FnOnce(&[u8]) -> Option<Vec<u8>>,
@@ -151,10 +151,10 @@ pub fn write(
     Some(format!("{message}.{signature}"))
 }
 
-/// A key that checks signatures.
+/// A key that verifies signatures.
 #[derive(Clone, Debug)]
 pub struct PublicKey {
-    /// What tokens call it. Unless its issuer has named it, this is the hash that Kubernetes uses.
+    /// The key ID (`kid`). Unless the issuer assigned one, this is the hash that Kubernetes uses.
     pub id: String,
     identifier: &'static [u8],
     bytes: Vec<u8>,
@@ -170,13 +170,13 @@ impl PublicKey {
         }
     }
 
-    /// All keys of a file: PEM with public keys, certificates or private keys, or a JSON Web Key Set.
-    pub fn read_all(file: &[u8]) -> Vec<Self> {
+    /// Parses all keys in a file: PEM with public keys, certificates or private keys, or a JSON Web Key Set.
+    pub fn parse_all(file: &[u8]) -> Vec<Self> {
         if let Ok(set) = serde_json::from_slice(file) {
-            return Self::of_set(&set);
+            return Self::from_jwks(&set);
         }
-        let of_info = |info: &SubjectPublicKeyInfo<'_>| {
-            // The identifier comes first, behind at most four bytes that say how long the whole is.
+        let from_spki = |info: &SubjectPublicKeyInfo<'_>| {
+            // The algorithm identifier comes first, after at most four bytes of tag and length.
             let is_at = |known: &[u8], at| {
                 info.raw
                     .get(at..)
@@ -186,23 +186,23 @@ impl PublicKey {
             let identifier = known.find(|known| (2..=4).any(|at| is_at(known, at)))?;
             Some(Self::new(identifier, &info.subject_public_key.data))
         };
-        let read = |block: Pem| match &*block.label {
+        let parse = |block: Pem| match &*block.label {
             "RSA PUBLIC KEY" => Some(Self::new(RSA, &block.contents)),
-            "PUBLIC KEY" => of_info(&SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1),
-            "CERTIFICATE" => of_info(
+            "PUBLIC KEY" => from_spki(&SubjectPublicKeyInfo::from_der(&block.contents).ok()?.1),
+            "CERTIFICATE" => from_spki(
                 X509Certificate::from_der(&block.contents)
                     .ok()?
                     .1
                     .public_key(),
             ),
-            _ => Some(PrivateKey::of_any(&block)?.public),
+            _ => Some(PrivateKey::from_any_block(&block)?.public),
         };
-        blocks(file).filter_map(read).collect()
+        blocks(file).filter_map(parse).collect()
     }
 
-    /// The keys for signatures in a JSON Web Key Set. Keys of other types are left out.
-    pub fn of_set(set: &Value) -> Vec<Self> {
-        let read = |key: &Value| {
+    /// Returns the signing keys of a JSON Web Key Set. Other keys are skipped.
+    pub fn from_jwks(set: &Value) -> Vec<Self> {
+        let parse = |key: &Value| {
             let part = |name: &str| {
                 URL_SAFE_NO_PAD
                     .decode(key[name].as_str()?.trim_end_matches('='))
@@ -217,7 +217,7 @@ impl PublicKey {
                 Some(der(0x02, &[sign, &digits]))
             };
             let point = || Some([vec![4], part("x")?, part("y")?].concat());
-            let mut read = match (key["kty"].as_str()?, key["crv"].as_str()) {
+            let mut public = match (key["kty"].as_str()?, key["crv"].as_str()) {
                 _ if key["use"] == "enc" => return None,
                 ("RSA", _) => Self::new(RSA, &der(0x30, &[&number("n")?, &number("e")?])),
                 ("EC", Some("P-256")) => Self::new(P256, &point()?),
@@ -226,58 +226,64 @@ impl PublicKey {
                 _ => return None,
             };
             if let Some(id) = key["kid"].as_str() {
-                id.clone_into(&mut read.id);
+                id.clone_into(&mut public.id);
             }
-            Some(read)
+            Some(public)
         };
         set["keys"]
             .as_array()
             .into_iter()
             .flatten()
-            .filter_map(read)
+            .filter_map(parse)
             .collect()
     }
 
-    /// As an item of such a set.
-    pub fn in_set(&self) -> Value {
-        let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
-        let point = |method: &str, curve: &str| {
+    /// Returns the key as a JSON Web Key.
+    pub fn to_jwk(&self) -> Value {
+        let base64 = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
+        let point = |algorithm: &str, curve: &str| {
             let point = self.bytes.get(1..).unwrap_or_default();
             let (x, y) = point.split_at(point.len() / 2);
-            json!({ "kty": "EC", "alg": method, "crv": curve, "x": text(x), "y": text(y) })
+            json!({ "kty": "EC", "alg": algorithm, "crv": curve, "x": base64(x), "y": base64(y) })
         };
         let mut key = match (self.identifier, RSAPublicKey::from_der(&self.bytes)) {
             (P256, _) => point("ES256", "P-256"),
             (P384, _) => point("ES384", "P-384"),
             (RSA, Ok((_, key))) => {
                 let modulus = key.modulus.strip_prefix(&[0]).unwrap_or(key.modulus);
-                json!({ "kty": "RSA", "alg": "RS256", "n": text(modulus), "e": text(key.exponent) })
+                json!({ "kty": "RSA", "alg": "RS256", "n": base64(modulus), "e": base64(key.exponent) })
             }
-            _ => json!({ "kty": "OKP", "alg": "EdDSA", "crv": "Ed25519", "x": text(&self.bytes) }),
+            _ => {
+                json!({ "kty": "OKP", "alg": "EdDSA", "crv": "Ed25519", "x": base64(&self.bytes) })
+            }
         };
         (key["use"], key["kid"]) = ("sig".into(), self.id.as_str().into());
         key
     }
 
-    /// How signatures of a method are checked with it. None if the method is for other keys, or for a secret.
-    fn checking(&self, method: Method) -> Option<&'static dyn VerificationAlgorithm> {
-        match (method, self.identifier) {
-            (Method::Rsa(_, checking), RSA) => Some(checking),
-            (Method::Ecdsa(curve), own) if curve.identifier == own => Some(curve.checking),
-            (Method::Ed25519, ED25519) => Some(&signature::ED25519),
+    /// Returns the verification for `algorithm`, or `None` if it needs another key type or a shared secret.
+    fn verification(&self, algorithm: JwtAlgorithm) -> Option<&'static dyn VerificationAlgorithm> {
+        match (algorithm, self.identifier) {
+            (JwtAlgorithm::Rsa(_, verification), RSA) => Some(verification),
+            (JwtAlgorithm::Ecdsa(curve), own) if curve.identifier == own => {
+                Some(curve.verification)
+            }
+            (JwtAlgorithm::Ed25519, ED25519) => Some(&signature::ED25519),
             _ => None,
         }
     }
 
-    /// Whether it is a key for a method.
-    pub fn fits(&self, method: Method) -> bool {
-        self.checking(method).is_some()
+    /// Returns whether the key can be used with `algorithm`.
+    pub fn supports(&self, algorithm: JwtAlgorithm) -> bool {
+        self.verification(algorithm).is_some()
     }
 
-    /// Whether the token has a valid signature by this key.
-    pub fn has_signed(&self, token: &Token<impl DeserializeOwned>) -> bool {
-        let checking = Method::named(token.method()).and_then(|method| self.checking(method));
-        let key = checking.map(|checking| UnparsedPublicKey::new(checking, &self.bytes));
+    /// Returns whether the token has a valid signature by this key.
+    pub fn verifies(&self, token: &Token<impl DeserializeOwned>) -> bool {
+        let verification = JwtAlgorithm::from_name(token.algorithm())
+            .and_then(|algorithm| self.verification(algorithm));
+        let key =
+            verification.map(|verification| UnparsedPublicKey::new(verification, &self.bytes));
         key.is_some_and(|key| {
             key.verify(token.message.as_bytes(), &token.signature)
                 .is_ok()
@@ -287,43 +293,45 @@ impl PublicKey {
 
 type Sign = Box<dyn Fn(&[u8]) -> Option<Vec<u8>> + Send + Sync>;
 
-/// A key that signs.
+/// A signing key.
 pub struct PrivateKey {
-    method: String,
+    algorithm: String,
     sign: Sign,
     /// The matching public key.
     pub public: PublicKey,
 }
 
 impl PrivateKey {
-    /// Reads a key from PEM, for the method that Kubernetes uses with such a key.
-    pub fn read(pem: &[u8]) -> Option<Self> {
-        blocks(pem).find_map(|block| Self::of_any(&block))
+    /// Parses a PEM key, choosing the algorithm that Kubernetes uses for its type.
+    pub fn from_pem(pem: &[u8]) -> Option<Self> {
+        blocks(pem).find_map(|block| Self::from_any_block(&block))
     }
 
-    /// Reads a key from PEM for a method. The error says why it cannot be used.
-    pub fn read_for(method: &str, pem: &[u8]) -> Result<Self, String> {
+    /// Parses a PEM key for the given algorithm. The error explains why the key is unusable.
+    pub fn from_pem_for(algorithm: &str, pem: &[u8]) -> Result<Self, String> {
         let block = blocks(pem).find(|block| block.label != "EC PARAMETERS");
-        Self::of(method, &block.ok_or("the file is not in PEM format")?)
+        Self::from_block(algorithm, &block.ok_or("the file is not in PEM format")?)
     }
 
-    fn of_any(block: &Pem) -> Option<Self> {
+    fn from_any_block(block: &Pem) -> Option<Self> {
         ["ES256", "ES384", "RS256"]
             .into_iter()
-            .find_map(|method| Self::of(method, block).ok())
+            .find_map(|algorithm| Self::from_block(algorithm, block).ok())
     }
 
-    fn of(method: &str, Pem { label, contents }: &Pem) -> Result<Self, String> {
-        let refused = |error: KeyRejected| error.to_string();
+    fn from_block(algorithm: &str, Pem { label, contents }: &Pem) -> Result<Self, String> {
+        let rejected = |error: KeyRejected| error.to_string();
         let random = SystemRandom::new();
-        let (public, sign): (_, Sign) = match Method::named(method) {
-            None | Some(Method::Hmac(_)) => return Err("a secret is no private key".to_owned()),
-            Some(Method::Rsa(padding, _)) => {
+        let (public, sign): (_, Sign) = match JwtAlgorithm::from_name(algorithm) {
+            None | Some(JwtAlgorithm::Hmac(_)) => {
+                return Err("the algorithm does not use a private key".to_owned());
+            }
+            Some(JwtAlgorithm::Rsa(padding, _)) => {
                 let pair = match &**label {
                     "RSA PRIVATE KEY" => RsaKeyPair::from_der(contents),
                     _ => RsaKeyPair::from_pkcs8(contents),
                 };
-                let pair = pair.map_err(refused)?;
+                let pair = pair.map_err(rejected)?;
                 let public = PublicKey::new(RSA, pair.public_key().as_ref());
                 let sign = move |message: &[u8]| {
                     let mut signature = vec![0; pair.public().modulus_len()];
@@ -332,21 +340,22 @@ impl PrivateKey {
                 };
                 (public, Box::new(sign))
             }
-            Some(Method::Ecdsa(curve)) => {
+            Some(JwtAlgorithm::Ecdsa(curve)) => {
                 let key = match &**label {
-                    // The older form, which `openssl ecparam` writes. The library reads it only inside of the newer one.
+                    // SEC1, as written by `openssl ecparam`. ring accepts it only when wrapped in PKCS#8.
                     "EC PRIVATE KEY" => pkcs8(curve.identifier, contents),
                     _ => contents.clone(),
                 };
                 let pair =
-                    EcdsaKeyPair::from_pkcs8(curve.signing, &key, &random).map_err(refused)?;
+                    EcdsaKeyPair::from_pkcs8(curve.signing, &key, &random).map_err(rejected)?;
                 let public = PublicKey::new(curve.identifier, pair.public_key().as_ref());
                 let sign =
                     move |message: &[u8]| Some(pair.sign(&random, message).ok()?.as_ref().to_vec());
                 (public, Box::new(sign))
             }
-            Some(Method::Ed25519) => {
-                let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(contents).map_err(refused)?;
+            Some(JwtAlgorithm::Ed25519) => {
+                let pair =
+                    Ed25519KeyPair::from_pkcs8_maybe_unchecked(contents).map_err(rejected)?;
                 let public = PublicKey::new(ED25519, pair.public_key().as_ref());
                 (
                     public,
@@ -355,21 +364,21 @@ impl PrivateKey {
             }
         };
         Ok(Self {
-            method: method.to_owned(),
+            algorithm: algorithm.to_owned(),
             sign,
             public,
         })
     }
 
     /// Signs a message.
-    pub fn signature(&self, message: &[u8]) -> Option<Vec<u8>> {
+    pub fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
         (self.sign)(message)
     }
 
-    /// A token that names this key.
-    pub fn token(&self, claims: &impl Serialize) -> Option<String> {
-        write(
-            &json!({ "alg": self.method, "kid": self.public.id }),
+    /// Signs a token whose `kid` header identifies this key.
+    pub fn sign_token(&self, claims: &impl Serialize) -> Option<String> {
+        encode(
+            &json!({ "alg": self.algorithm, "kid": self.public.id }),
             claims,
             &self.sign,
         )
@@ -380,7 +389,7 @@ fn blocks(pem: &[u8]) -> impl Iterator<Item = Pem> {
     Pem::iter_from_buffer(pem).map_while(Result::ok)
 }
 
-/// The private keys of a PEM file in PKCS#8 form. A SEC1 key is offered for each curve; only its own will parse.
+/// Returns the private keys of a PEM file as PKCS#8. A SEC1 key is returned once per curve; only one will parse.
 pub fn pkcs8_candidates(pem: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     blocks(pem).flat_map(|Pem { label, contents }| match &*label {
         "PRIVATE KEY" => vec![contents],
@@ -395,7 +404,7 @@ fn pkcs8(algorithm: &[u8], key: &[u8]) -> Vec<u8> {
     der(0x30, &[&der(0x02, &[&[0]]), algorithm, &der(0x04, &[key])])
 }
 
-/// A value in DER.
+/// Encodes a DER value.
 fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let head = match u16::try_from(content.len())
@@ -414,32 +423,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_checks_its_tokens_after_it_was_published_and_no_others() {
+    fn a_published_key_verifies_only_its_own_tokens() {
         let files = [
             holdfast_testkit::certificates::EC_TEST_KEY.as_bytes(),
             holdfast_testkit::certificates::RSA_TEST_KEY.as_bytes(),
         ];
-        let keys = files.map(|file| PrivateKey::read(file).unwrap());
+        let keys = files.map(|file| PrivateKey::from_pem(file).unwrap());
         for (key, other) in [(&keys[0], &keys[1]), (&keys[1], &keys[0])] {
-            let token = <Token>::read(&key.token(&json!({ "a": 1 })).unwrap()).unwrap();
-            let set = json!({ "keys": [other.public.in_set(), key.public.in_set()] });
-            let published = PublicKey::read_all(set.to_string().as_bytes());
+            let token = <Token>::parse(&key.sign_token(&json!({ "a": 1 })).unwrap()).unwrap();
+            let set = json!({ "keys": [other.public.to_jwk(), key.public.to_jwk()] });
+            let published = PublicKey::parse_all(set.to_string().as_bytes());
             assert!(token.is_signed_by(&published) && !token.is_signed_by(&published[..1]));
-            // The public key is known to all, so it must not pass for a secret.
+            // The public key is not secret, so it must not be accepted as an HMAC key.
             let secret = hmac::Key::new(hmac::HMAC_SHA256, &key.public.bytes);
-            for method in ["none", "HS256"] {
-                let forged = write(&json!({ "alg": method }), &json!({}), |message| {
+            for algorithm in ["none", "HS256"] {
+                let forged = encode(&json!({ "alg": algorithm }), &json!({}), |message| {
                     Some(hmac::sign(&secret, message).as_ref().to_vec())
                 });
                 assert!(
-                    !<Token>::read(&forged.unwrap())
+                    !<Token>::parse(&forged.unwrap())
                         .unwrap()
                         .is_signed_by(&published)
                 );
             }
         }
         assert_eq!(
-            PublicKey::read_all(holdfast_testkit::certificates::RSA_TEST_PUBLIC.as_bytes())[0].id,
+            PublicKey::parse_all(holdfast_testkit::certificates::RSA_TEST_PUBLIC.as_bytes())[0].id,
             keys[1].public.id
         );
     }

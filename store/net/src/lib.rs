@@ -5,6 +5,7 @@
 
 pub mod body;
 pub mod dialer;
+pub mod http_client;
 pub mod jwt;
 pub mod listener;
 pub mod offload;

@@ -1,6 +1,6 @@
-//! Long reads: run on threads of their own, few at once, and given up when the caller goes away.
+//! Runs expensive reads on blocking threads, with limited concurrency and cancellation.
 //!
-//! A shard serves many connections. A read of more than a little of the store would hold all of them up.
+//! A shard serves many connections, and a large read would block all of them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,64 +21,64 @@ pub enum OffloadError {
     Stopped,
 }
 
-/// Runs a limited number of long reads at once. The others wait, first come, first served.
+/// Runs a limited number of expensive reads concurrently. The others wait in FIFO order.
 pub struct Offload {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-/// Tells the reading thread whether anybody still waits for what it reads.
+/// Lets the blocking thread check whether its caller has been cancelled.
 #[derive(Clone)]
-pub struct Wanted(Arc<AtomicBool>);
+pub struct CallerStatus(Arc<AtomicBool>);
 
-impl Wanted {
-    /// Whether the caller still waits for the result.
-    pub fn holds(&self) -> bool {
+impl CallerStatus {
+    /// Returns whether the caller is still waiting for the result.
+    pub fn is_waiting(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// Dropped with the caller's future.
-struct Caller(Wanted);
+struct CallerGuard(CallerStatus);
 
-impl Drop for Caller {
+impl Drop for CallerGuard {
     fn drop(&mut self) {
         self.0.0.store(false, Ordering::Relaxed);
     }
 }
 
 impl Offload {
-    /// Runs at most `places` reads at once.
-    pub fn new(places: usize) -> Self {
+    /// Runs at most `permits` reads concurrently.
+    pub fn new(permits: usize) -> Self {
         Self {
-            places: Arc::new(Semaphore::new(places)),
+            permits: Arc::new(Semaphore::new(permits)),
         }
     }
 
-    /// Runs `read` on another thread once there is a place. It waits for that no longer than `patience`; with none, for
-    /// as long as its caller does.
+    /// Runs `read` on a blocking thread once a permit is available. Waits up to `max_wait` for the permit, or
+    /// indefinitely if that is `None`.
     pub async fn run<T: Send + 'static>(
         &self,
-        patience: Option<Duration>,
-        read: impl FnOnce(&Wanted) -> T + Send + 'static,
+        max_wait: Option<Duration>,
+        read: impl FnOnce(&CallerStatus) -> T + Send + 'static,
     ) -> Result<T, OffloadError> {
-        let place = self.places.clone().acquire_owned();
-        let place = match patience {
-            Some(patience) => timeout(patience, place)
+        let permit = self.permits.clone().acquire_owned();
+        let permit = match max_wait {
+            Some(max_wait) => timeout(max_wait, permit)
                 .await
                 .map_err(|_| OffloadError::Timeout)?,
-            None => place.await,
+            None => permit.await,
         };
         // The semaphore is never closed.
-        let place = place.map_err(|_| OffloadError::Stopped)?;
-        let caller = Caller(Wanted(Arc::new(AtomicBool::new(true))));
-        let wanted = caller.0.clone();
+        let permit = permit.map_err(|_| OffloadError::Stopped)?;
+        let caller = CallerGuard(CallerStatus(Arc::new(AtomicBool::new(true))));
+        let status = caller.0.clone();
         let done = spawn_blocking(move || {
-            let read = read(&wanted);
-            // A read keeps its place until it has ended, even if nobody waits for it any more.
-            drop(place);
+            let read = read(&status);
+            // A read holds its permit until it returns, even if its caller has been cancelled.
+            drop(permit);
             read
         });
-        // On an error, the runtime ends, or the read panicked, and the log says so.
+        // An error means that the runtime is shutting down, or that the read panicked, which has been logged.
         done.await.map_err(|_| OffloadError::Stopped)
     }
 }
@@ -90,16 +90,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_read_waits_for_a_free_place_and_stops_when_its_caller_is_gone() {
+    async fn a_read_waits_for_a_permit_and_stops_when_its_caller_is_cancelled() {
         let offload = Arc::new(Offload::new(1));
         let (started, is_started) = channel();
         let (ended, has_ended) = channel();
         let first = tokio::spawn({
             let offload = offload.clone();
             async move {
-                let reading = offload.run(None, move |wanted| {
+                let reading = offload.run(None, move |status| {
                     started.send(()).unwrap();
-                    while wanted.holds() {
+                    while status.is_waiting() {
                         std::thread::sleep(Duration::from_millis(1));
                     }
                     ended.send(()).unwrap();
@@ -112,12 +112,12 @@ mod tests {
             .await
             .unwrap()
             .unwrap();
-        let impatient = offload.run(Some(Duration::from_millis(20)), |_| ());
-        assert_eq!(impatient.await, Err(OffloadError::Timeout));
-        let second = offload.run(None, |wanted| wanted.holds());
+        let timed_out = offload.run(Some(Duration::from_millis(20)), |_| ());
+        assert_eq!(timed_out.await, Err(OffloadError::Timeout));
+        let second = offload.run(None, |status| status.is_waiting());
         let mut second = std::pin::pin!(second);
         let early = timeout(Duration::from_millis(20), second.as_mut()).await;
-        assert!(early.is_err(), "two at once");
+        assert!(early.is_err(), "two reads ran concurrently");
         first.abort();
         assert_eq!(second.await, Ok(true));
         has_ended.try_recv().unwrap();

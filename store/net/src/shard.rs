@@ -1,8 +1,8 @@
-//! Connection shards: single-thread runtimes on which connections live, and how other threads reach their tasks.
+//! Connection shards: single-threaded runtimes that serve connections, and batched wake-ups of their tasks.
 //!
-//! A connection is served by one shard for its whole life. Waking a task of another thread costs a system call, so
-//! answers travel in bulk: a [`Bulk`] collects many of them and wakes each shard once. The watch hub does the same with
-//! tasks that have events. The shard's own delivery task then wakes the others, which is cheap on the same thread.
+//! A connection stays on one shard for its lifetime. Waking a task on another thread costs a system call, so a
+//! [`ReplyBatch`] collects many responses and wakes each shard once. The watch hub does the same for tasks that have
+//! events. The shard's delivery task then wakes the individual tasks, which is cheap on the same thread.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -26,13 +26,13 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Starts `count` runtimes, each on a thread of its own.
+    /// Starts `count` runtimes, each on its own thread.
     pub fn start(count: usize) -> io::Result<Self> {
-        Self::start_as("shard", count)
+        Self::start_named("shard", count)
     }
 
-    /// The same for work of another kind, after which the threads are named.
-    pub fn start_as(kind: &str, count: usize) -> io::Result<Self> {
+    /// Like [`Shards::start`], with `name` as the prefix of the thread names.
+    pub fn start_named(name: &str, count: usize) -> io::Result<Self> {
         let mut shards = Self {
             handles: Vec::new(),
             stops: Vec::new(),
@@ -46,13 +46,13 @@ impl Shards {
             shards.handles.push(runtime.handle().clone());
             shards.stops.push(stop);
             let thread = thread::Builder::new()
-                .name(format!("{kind}-{number}"))
+                .name(format!("{name}-{number}"))
                 .spawn(move || {
                     let mailbox = Arc::new(Mailbox::default());
                     CURRENT.with(|current| *current.borrow_mut() = Some(mailbox.clone()));
                     runtime.block_on(async move {
                         tokio::spawn(deliver(mailbox));
-                        // An error means that the `Shards` were dropped: the same as a stop.
+                        // An error means that the `Shards` were dropped, which also stops the shard.
                         let _ = stopped.await;
                     });
                     runtime.shutdown_background();
@@ -62,12 +62,12 @@ impl Shards {
         Ok(shards)
     }
 
-    /// One handle for each shard.
+    /// Returns one handle per shard.
     pub fn handles(&self) -> &[Handle] {
         &self.handles
     }
 
-    /// Ends the shards; connections that are still open are cut.
+    /// Stops the shards. Connections that are still open are dropped.
     pub fn stop(self) {
         for stop in self.stops {
             let _ = stop.send(());
@@ -80,44 +80,44 @@ impl Shards {
     }
 }
 
-/// What other threads have for the tasks of one shard.
+/// Responses and wake-ups that other threads send to the tasks of one shard.
 #[derive(Default)]
 pub struct Mailbox {
-    arrived: Mutex<Arrived>,
+    pending: Mutex<Pending>,
     waker: AtomicWaker,
 }
 
 #[derive(Default)]
-struct Arrived {
-    answers: Vec<Box<dyn Deliver>>,
+struct Pending {
+    responses: Vec<Box<dyn Deliver>>,
     /// Tasks to be woken.
     tasks: Vec<Waker>,
 }
 
 impl Mailbox {
-    /// That of the calling thread, if it is a shard.
-    pub fn here() -> Option<Arc<Self>> {
+    /// Returns the mailbox of the current thread, if it is a shard.
+    pub fn current() -> Option<Arc<Self>> {
         CURRENT.with(|current| current.borrow().clone())
     }
 
     /// Wakes tasks of the shard, and leaves the list empty for reuse.
     pub fn wake(&self, tasks: &mut Vec<Waker>) {
         if !tasks.is_empty() {
-            self.arrived.lock().tasks.append(tasks);
+            self.pending.lock().tasks.append(tasks);
             self.waker.wake();
         }
     }
 }
 
-/// Answers for callers of one shard.
+/// A batch of responses for the callers on one shard.
 trait Deliver: Send {
     fn deliver(self: Box<Self>);
 }
 
 /// Responses and the channels that they go to.
-struct Answers<T>(Vec<(oneshot::Sender<T>, T)>);
+struct Responses<T>(Vec<(oneshot::Sender<T>, T)>);
 
-impl<T: Send> Deliver for Answers<T> {
+impl<T: Send> Deliver for Responses<T> {
     fn deliver(self: Box<Self>) {
         for (sender, value) in self.0 {
             // The caller may have been cancelled.
@@ -126,17 +126,17 @@ impl<T: Send> Deliver for Answers<T> {
     }
 }
 
-/// Hands out what arrives, for as long as the shard lives.
+/// Delivers the contents of the mailbox for the lifetime of the shard.
 async fn deliver(mailbox: Arc<Mailbox>) {
-    let mut arrived = Arrived::default();
+    let mut pending = Pending::default();
     std::future::poll_fn(|context| {
         mailbox.waker.register(context.waker());
-        // What is empty now takes the place of what has arrived, so that the memory of both is used again.
-        std::mem::swap(&mut *mailbox.arrived.lock(), &mut arrived);
-        for answers in arrived.answers.drain(..) {
-            answers.deliver();
+        // Swap the buffers, so that both allocations are reused.
+        std::mem::swap(&mut *mailbox.pending.lock(), &mut pending);
+        for responses in pending.responses.drain(..) {
+            responses.deliver();
         }
-        arrived.tasks.drain(..).for_each(Waker::wake);
+        pending.tasks.drain(..).for_each(Waker::wake);
         Poll::<()>::Pending
     })
     .await;
@@ -151,55 +151,55 @@ pub struct Reply<T> {
 /// Creates a channel for one response to the calling task.
 pub fn reply<T>() -> (Reply<T>, oneshot::Receiver<T>) {
     let (sender, receiver) = oneshot::channel();
-    let mailbox = Mailbox::here();
+    let mailbox = Mailbox::current();
     (Reply { sender, mailbox }, receiver)
 }
 
 impl<T> Reply<T> {
-    /// Sends the response at once. It is dropped if the caller has been cancelled.
+    /// Sends the response immediately. It is dropped if the caller has been cancelled.
     pub fn send(self, value: T) {
         let _ = self.sender.send(value);
     }
 }
 
 /// Collects responses, to wake each shard once for all of them.
-pub struct Bulk<T> {
+pub struct ReplyBatch<T> {
     // A handful of shards: a scan beats hashing.
-    shards: Vec<(Arc<Mailbox>, Answers<T>)>,
-    elsewhere: Vec<(Reply<T>, T)>,
+    shards: Vec<(Arc<Mailbox>, Responses<T>)>,
+    unsharded: Vec<(Reply<T>, T)>,
 }
 
-impl<T> Default for Bulk<T> {
+impl<T> Default for ReplyBatch<T> {
     fn default() -> Self {
         Self {
             shards: Vec::new(),
-            elsewhere: Vec::new(),
+            unsharded: Vec::new(),
         }
     }
 }
 
-impl<T: Send + 'static> Bulk<T> {
+impl<T: Send + 'static> ReplyBatch<T> {
     /// Adds a response without waking its receiver.
     pub fn add(&mut self, mut reply: Reply<T>, value: T) {
         let Some(mailbox) = reply.mailbox.take() else {
-            self.elsewhere.push((reply, value));
+            self.unsharded.push((reply, value));
             return;
         };
         let response = (reply.sender, value);
         let mut shards = self.shards.iter_mut();
         match shards.find(|(known, _)| Arc::ptr_eq(known, &mailbox)) {
-            Some((_, answers)) => answers.0.push(response),
-            None => self.shards.push((mailbox, Answers(vec![response]))),
+            Some((_, responses)) => responses.0.push(response),
+            None => self.shards.push((mailbox, Responses(vec![response]))),
         }
     }
 
     /// Delivers all responses.
     pub fn send(self) {
-        for (mailbox, answers) in self.shards {
-            mailbox.arrived.lock().answers.push(Box::new(answers));
+        for (mailbox, responses) in self.shards {
+            mailbox.pending.lock().responses.push(Box::new(responses));
             mailbox.waker.wake();
         }
-        for (reply, value) in self.elsewhere {
+        for (reply, value) in self.unsharded {
             reply.send(value);
         }
     }
@@ -213,10 +213,10 @@ mod tests {
 
     use super::*;
 
-    /// Tells on which thread it is woken.
-    struct Teller(Sender<ThreadId>);
+    /// Reports the thread on which it is woken.
+    struct ThreadReporter(Sender<ThreadId>);
 
-    impl Wake for Teller {
+    impl Wake for ThreadReporter {
         fn wake(self: Arc<Self>) {
             self.0.send(thread::current().id()).unwrap();
         }
@@ -227,23 +227,23 @@ mod tests {
         let shards = Shards::start(1).unwrap();
         let (send, received) = channel();
         shards.handles()[0].spawn(async move {
-            let here = (Mailbox::here().unwrap(), thread::current().id());
+            let here = (Mailbox::current().unwrap(), thread::current().id());
             send.send(here).unwrap();
         });
         let (mailbox, shard) = received.recv().unwrap();
-        let (tell, told) = channel();
-        let waker = Waker::from(Arc::new(Teller(tell)));
+        let (sender, woken) = channel();
+        let waker = Waker::from(Arc::new(ThreadReporter(sender)));
         for _ in 0..2 {
             let mut batch = vec![waker.clone(), waker.clone()];
             mailbox.wake(&mut batch);
             assert!(batch.is_empty());
-            assert_eq!([told.recv(), told.recv()], [Ok(shard), Ok(shard)]);
+            assert_eq!([woken.recv(), woken.recv()], [Ok(shard), Ok(shard)]);
         }
         shards.stop();
     }
 
     #[test]
-    fn bulk_replies_reach_callers_on_shards_and_on_other_threads() {
+    fn batched_replies_reach_callers_on_shards_and_on_other_threads() {
         let shards = Shards::start(2).unwrap();
         let (replies, received) = channel();
         let (results, collected) = channel();
@@ -257,13 +257,13 @@ mod tests {
                 });
             }
         }
-        let mut bulk = Bulk::default();
+        let mut batch = ReplyBatch::default();
         for (number, reply) in received.iter().take(20) {
-            bulk.add(reply, number);
+            batch.add(reply, number);
         }
         let (here, waiting) = reply();
-        bulk.add(here, 42);
-        bulk.send();
+        batch.add(here, 42);
+        batch.send();
         let mut seen: Vec<i32> = collected.iter().take(20).collect();
         seen.sort_unstable();
         assert_eq!(

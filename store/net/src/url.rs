@@ -1,10 +1,10 @@
-//! Addresses to listen on and to advertise, by etcd's rules.
+//! Listen and advertise URLs, validated as in etcd.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// Where a listener binds: an IP address and a port, or a unix socket.
+/// The address that a listener binds: an IP address and port, or a Unix socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenUrl {
     text: String,
@@ -14,13 +14,13 @@ pub struct ListenUrl {
 }
 
 impl ListenUrl {
-    /// Reads `http://IP:port` or `http://localhost:port`, the same with `https`, or `unix:path` and `unixs:path`. Names
-    /// other than localhost are refused, as in etcd: what a name resolves to may change between two starts.
+    /// Parses `http://IP:port`, `http://localhost:port`, the same with `https`, `unix:path` or `unixs:path`. As in
+    /// etcd, other host names are rejected, because they may resolve differently after a restart.
     pub fn parse(text: &str) -> Result<Self, String> {
         match unix_path(text) {
             None => Self::parse_tcp(text),
             Some(path) if path.as_os_str().is_empty() => {
-                Err(format!("{text}: the name of the socket's file is missing"))
+                Err(format!("{text}: the socket path is missing"))
             }
             Some(path) => Ok(Self {
                 text: text.to_owned(),
@@ -31,7 +31,7 @@ impl ListenUrl {
         }
     }
 
-    /// The same without unix sockets: members find each other by host and port.
+    /// Like [`ListenUrl::parse`], but rejects Unix sockets: peers connect by host and port.
     pub fn parse_tcp(text: &str) -> Result<Self, String> {
         let (scheme, rest) = split_scheme(text)?;
         let (host, port) = host_and_port(rest, text)?;
@@ -49,28 +49,28 @@ impl ListenUrl {
         })
     }
 
-    /// Reads an `http` or `https` address. Without TLS, only loopback addresses are accepted.
+    /// Parses an `http` or `https` URL. Without TLS, only loopback addresses are accepted.
     pub fn parse_api(text: &str) -> Result<Self, String> {
         let url = Self::parse_tcp(text)?;
         if !url.is_secure && !url.address.ip().is_loopback() {
             return Err(format!(
-                "{text}: the resource API is served without TLS on loopback addresses only; use https"
+                "{text}: the Kubernetes API is served without TLS on loopback addresses only; use https"
             ));
         }
         Ok(url)
     }
 
-    /// Whether it uses TLS.
+    /// Returns whether the URL uses TLS.
     pub fn is_secure(&self) -> bool {
         self.is_secure
     }
 
-    /// The address to bind. A unix socket has that of this machine, without a port.
+    /// Returns the address to bind. For a Unix socket, this is loopback with port 0.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The file of a unix socket.
+    /// Returns the path of a Unix socket.
     pub fn path(&self) -> Option<&Path> {
         self.path.as_deref()
     }
@@ -82,7 +82,7 @@ impl fmt::Display for ListenUrl {
     }
 }
 
-/// The file of a unix socket, if the address names one. As in etcd, what follows `unix://` is the file's name as it is.
+/// Returns the socket path of a `unix` or `unixs` URL. As in etcd, everything after `unix://` is taken literally.
 pub fn unix_path(text: &str) -> Option<&Path> {
     let name = text
         .strip_prefix("unix:")
@@ -90,35 +90,35 @@ pub fn unix_path(text: &str) -> Option<&Path> {
     Some(Path::new(name.strip_prefix("//").unwrap_or(name)))
 }
 
-/// The host of an `http` or `https` address, without brackets, and the port.
-pub fn host_of(text: &str) -> Result<(&str, u16), String> {
+/// Returns the host, without brackets, and the port of an `http` or `https` URL.
+pub fn parse_host_port(text: &str) -> Result<(&str, u16), String> {
     let (_, rest) = split_scheme(text)?;
     host_and_port(rest, text)
 }
 
-/// Checks an address that clients are told: any host, with a port and without a path, or a unix socket.
+/// Validates an advertised client URL: any host with a port and no path, or a Unix socket.
 pub fn check_client(text: &str) -> Result<(), String> {
     match unix_path(text) {
         Some(_) => Ok(()),
-        None => host_of(text).map(drop),
+        None => parse_host_port(text).map(drop),
     }
 }
 
-/// Whether two advertised addresses name the same place without asking DNS.
+/// Returns whether two advertised URLs are equivalent, without DNS resolution.
 pub fn is_same(a: &str, b: &str) -> bool {
     let plain = |text: &str| text.to_lowercase().replace("//localhost:", "//127.0.0.1:");
     plain(a) == plain(b)
 }
 
-/// Checks a member's address: any host, with a port and without a path.
+/// Validates a peer URL: any host with a port and no path.
 pub fn check_peer(text: &str) -> Result<(), String> {
     if text.contains(|letter: char| letter.is_whitespace() || letter.is_control()) {
         return Err(format!("URL must not contain white space: {text}"));
     }
-    host_of(text).map(drop)
+    parse_host_port(text).map(drop)
 }
 
-/// Takes the scheme off an address of TCP.
+/// Splits a TCP URL into its scheme and the rest.
 fn split_scheme(text: &str) -> Result<(&str, &str), String> {
     match text.split_once("://") {
         Some((scheme @ ("http" | "https"), rest)) => Ok((scheme, rest)),
@@ -131,7 +131,7 @@ fn split_scheme(text: &str) -> Result<(&str, &str), String> {
     }
 }
 
-/// Takes apart what follows the scheme of `text`.
+/// Parses the part of `text` that follows the scheme.
 fn host_and_port<'a>(rest: &'a str, text: &str) -> Result<(&'a str, u16), String> {
     if rest.contains(['/', '?', '#']) {
         return Err(format!("URL must not contain a path: {text}"));
@@ -192,10 +192,7 @@ mod tests {
                 "ftp://127.0.0.1:2379",
                 "URL scheme must be http, https, unix, or unixs: ftp://127.0.0.1:2379",
             ),
-            (
-                "unix://",
-                "unix://: the name of the socket's file is missing",
-            ),
+            ("unix://", "unix://: the socket path is missing"),
         ];
         for (text, message) in bad {
             assert_eq!(ListenUrl::parse(text).unwrap_err(), message);
@@ -223,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_peers_need_a_host_and_a_port() {
+    fn peer_urls_need_a_host_and_a_port() {
         for good in [
             "http://a:1",
             "https://example.com:2380",

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use holdfast_net::tls::{Clients, Identity, Settings};
+use holdfast_net::tls::{ClientAuthMode, Identity, Settings};
 use holdfast_net::url::{ListenUrl, check_peer};
 
 use super::store::run_blocking;
@@ -100,9 +100,9 @@ impl Builder {
                 certificate: certificate.into(),
                 key: key.into(),
             }),
-            authorities: Some(ca.into()),
-            clients: Clients::Required,
-            is_between_members: true,
+            ca_file: Some(ca.into()),
+            client_auth: ClientAuthMode::Required,
+            is_peer: true,
             ..Settings::default()
         });
         self

@@ -8,7 +8,7 @@ use super::store::{call, run_blocking};
 use super::{Error, ErrorKind, MemberId, Revision, Store};
 use crate::membership;
 use crate::raft::defragment::DefragmentError;
-use crate::types::MoveError;
+use crate::types::TransferLeaderError;
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Store {
             leader: MemberId::new(status.leader),
             term: status.term,
             revision: Revision::reported(node.reader().view().revision),
-            db_size: node.admission().quota.size(),
+            db_size: node.write_gate().quota.size(),
         })
     }
 
@@ -118,8 +118,8 @@ impl Store {
     pub async fn transfer_leadership(&self, to: MemberId) -> Result<(), Error> {
         let transferred = self.handle()?.node.move_leader(to.get()).await;
         transferred.map_err(|error| match error {
-            MoveError::TooSlow => Error::new(ErrorKind::Unavailable, error),
-            MoveError::NotLeader | MoveError::BadTarget => {
+            TransferLeaderError::Timeout => Error::new(ErrorKind::Unavailable, error),
+            TransferLeaderError::NotLeader | TransferLeaderError::BadTransferee => {
                 Error::new(ErrorKind::FailedPrecondition, error)
             }
         })
@@ -135,7 +135,7 @@ impl Store {
         node.read_barrier(&call(&handle))
             .await
             .map_err(Error::from_read)?;
-        node.swept(node.reader().view().compact_revision, None)
+        node.wait_for_gc(node.reader().view().compact_revision, None)
             .await
             .map_err(Error::from_read)?;
         run_blocking(move || node.defragment())

@@ -5,7 +5,7 @@ use std::fmt;
 use holdfast_state::RequestError;
 
 use crate::membership::MembershipError;
-use crate::types::CallError;
+use crate::types::NodeError;
 use crate::validation::InvalidRequest;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -69,40 +69,42 @@ impl Error {
     }
 
     /// Classifies the error of a request that changes nothing.
-    pub(super) fn from_read(error: CallError) -> Self {
+    pub(super) fn from_read(error: NodeError) -> Self {
         let kind = match &error {
-            CallError::Refused(RequestError::Compacted { .. }) => ErrorKind::Compacted,
-            CallError::Refused(RequestError::FutureRevision { .. }) => ErrorKind::FutureRevision,
-            CallError::Refused(RequestError::LeaseNotFound(_)) => ErrorKind::LeaseNotFound,
-            CallError::Refused(RequestError::NoSpace) | CallError::NoSpace => ErrorKind::NoSpace,
-            CallError::Refused(RequestError::ResponseTooLarge) | CallError::TooLarge => {
+            NodeError::Rejected(RequestError::Compacted { .. }) => ErrorKind::Compacted,
+            NodeError::Rejected(RequestError::FutureRevision { .. }) => ErrorKind::FutureRevision,
+            NodeError::Rejected(RequestError::LeaseNotFound(_)) => ErrorKind::LeaseNotFound,
+            NodeError::Rejected(RequestError::NoSpace) | NodeError::NoSpace => ErrorKind::NoSpace,
+            NodeError::Rejected(RequestError::ResponseTooLarge) | NodeError::TooLarge => {
                 ErrorKind::InvalidArgument
             }
-            CallError::Refused(RequestError::Corrupt) | CallError::Store(_) => ErrorKind::Io,
-            CallError::Refused(_) | CallError::NotKnownToAll => ErrorKind::FailedPrecondition,
-            CallError::TooManyRequests
-            | CallError::NoLeader
-            | CallError::LeaderChanged
-            | CallError::Timeout => ErrorKind::Unavailable,
-            CallError::Stopped => ErrorKind::Stopped,
+            NodeError::Rejected(RequestError::Corrupt) | NodeError::Store(_) => ErrorKind::Io,
+            NodeError::Rejected(_) | NodeError::UnsupportedByCluster => {
+                ErrorKind::FailedPrecondition
+            }
+            NodeError::TooManyRequests
+            | NodeError::NoLeader
+            | NodeError::LeaderChanged
+            | NodeError::Timeout => ErrorKind::Unavailable,
+            NodeError::Stopped => ErrorKind::Stopped,
         };
         Self::new(kind, error)
     }
 
     /// Classifies the error of a proposal.
-    pub(super) fn from_write(error: CallError) -> Self {
+    pub(super) fn from_write(error: NodeError) -> Self {
         match error {
-            CallError::LeaderChanged
-            | CallError::Timeout
-            | CallError::Stopped
-            | CallError::Store(_) => Self::new(ErrorKind::UnknownOutcome, error),
+            NodeError::LeaderChanged
+            | NodeError::Timeout
+            | NodeError::Stopped
+            | NodeError::Store(_) => Self::new(ErrorKind::UnknownOutcome, error),
             error => Self::from_read(error),
         }
     }
 
     pub(super) fn from_membership(error: MembershipError) -> Self {
         match error {
-            MembershipError::Call(error) => Self::from_write(error),
+            MembershipError::Node(error) => Self::from_write(error),
             MembershipError::InvalidPeerUrls => Self::invalid(error),
             error => Self::new(ErrorKind::FailedPrecondition, error),
         }

@@ -15,7 +15,7 @@ use super::store::{call, run_blocking};
 use super::types::copy;
 use super::{Error, ErrorKind, KeyValue, Keys, LeaseId, Revision, Store};
 use crate::bootstrap::MemberHandle;
-use crate::types::{CallError, error_chain};
+use crate::types::{NodeError, error_chain};
 use crate::validation;
 
 /// How much work a read may do on the caller's task: a few milliseconds. Longer reads move to the blocking pool.
@@ -213,7 +213,7 @@ pub(super) async fn evaluate<T: Send + 'static>(
         Err(error) => {
             handle
                 .node
-                .stop_for(format!("the store cannot be read: {}", error_chain(&error)));
+                .stop_with_error(format!("the store cannot be read: {}", error_chain(&error)));
             Err(Error::new(ErrorKind::Io, error))
         }
     };
@@ -254,5 +254,5 @@ pub(super) fn revision_of(header: Option<&ResponseHeader>) -> Revision {
 }
 
 pub(super) fn unexpected_response() -> Error {
-    Error::from_write(CallError::unexpected_response())
+    Error::from_write(NodeError::unexpected_response())
 }

@@ -10,8 +10,8 @@ use holdfast_state::lease::MAX_TTL;
 use super::kv::unexpected_response;
 use super::store::call;
 use super::{Error, LeaseId, Store};
-use crate::raft::node::Call;
-use crate::types::{CallError, Renewed};
+use crate::raft::node::RequestContext;
+use crate::types::{KeepAliveResult, LeaseTtlStatus, NodeError};
 
 /// The delay before a renewal is retried whose result depends on a command that is not applied yet.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
@@ -48,27 +48,33 @@ impl Store {
         while let Some(remaining) = deadline.checked_duration_since(Instant::now()) {
             let renewed = handle
                 .node
-                .keep_alive(&Call::new(remaining), vec![lease.get()])
+                .keep_alive(&RequestContext::new(remaining), vec![lease.get()])
                 .await;
             match renewed.map_err(Error::from_read)?.first() {
-                Some(&Renewed::Ttl(seconds)) if seconds > 0 => {
+                Some(&KeepAliveResult::Ttl(seconds)) if seconds > 0 => {
                     return Ok(Duration::from_secs(seconds.unsigned_abs()));
                 }
-                Some(Renewed::Ttl(_)) => {
+                Some(KeepAliveResult::Ttl(_)) => {
                     return Err(Error::from_read(
                         RequestError::LeaseNotFound(lease.get()).into(),
                     ));
                 }
-                Some(Renewed::Pending) | None => tokio::time::sleep(RETRY_DELAY).await,
+                Some(KeepAliveResult::Pending) | None => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
-        Err(Error::from_read(CallError::Timeout))
+        Err(Error::from_read(NodeError::Timeout))
     }
 
     /// Returns the time until a lease expires, or `None` if it does not exist.
     pub async fn time_to_live(&self, lease: LeaseId) -> Result<Option<Duration>, Error> {
-        let status = self.handle()?.node.lease_left(lease.get()).await;
-        Ok(status.map_err(Error::from_read)?.map(|status| status.left))
+        let status = self.handle()?.node.lease_time_to_live(lease.get()).await;
+        // A new leader adds a grace period, on which the holder of the lease must not rely.
+        let remaining = |status: LeaseTtlStatus| {
+            status
+                .remaining
+                .min(Duration::from_secs(status.granted_ttl.unsigned_abs()))
+        };
+        Ok(status.map_err(Error::from_read)?.map(remaining))
     }
 
     /// Revokes a lease, and deletes the keys that are attached to it.

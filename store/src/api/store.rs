@@ -12,9 +12,9 @@ use prost::Message as _;
 use super::{Builder, Error, ErrorKind, Revision};
 use crate::backup::save;
 use crate::bootstrap::{MemberHandle, RunningMember};
-use crate::raft::node::Call;
+use crate::raft::node::RequestContext;
 use crate::validation;
-use crate::watch::Listener;
+use crate::watch::LocalWatcher;
 
 /// A running member of a cluster.
 ///
@@ -26,7 +26,7 @@ pub struct Store {
 }
 
 /// The registration of a watch. The store clears it at shutdown, so that no watch keeps the database open.
-pub(super) type WatchSlot = Mutex<Option<Listener>>;
+pub(super) type WatchSlot = Mutex<Option<LocalWatcher>>;
 
 pub(super) struct Shared {
     /// `None` once shutdown has begun.
@@ -40,7 +40,7 @@ impl Shared {
     /// Registers a watch, unless shutdown has begun.
     pub(super) fn register_watch(
         &self,
-        create: impl FnOnce(&MemberHandle) -> Listener,
+        create: impl FnOnce(&MemberHandle) -> LocalWatcher,
     ) -> Result<Arc<WatchSlot>, Error> {
         let handle = self.handle.read();
         let listener = create(handle.as_ref().ok_or_else(Error::stopped)?);
@@ -177,8 +177,8 @@ impl fmt::Debug for Store {
 }
 
 /// Returns the context of a request with the configured timeout.
-pub(super) fn call(handle: &MemberHandle) -> Call {
-    Call::new(handle.config.request_timeout)
+pub(super) fn call(handle: &MemberHandle) -> RequestContext {
+    RequestContext::new(handle.config.request_timeout)
 }
 
 /// Runs blocking work on tokio's blocking pool, and propagates its panic.

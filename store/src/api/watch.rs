@@ -14,7 +14,7 @@ use holdfast_proto::etcd::mvccpb::event::EventType;
 
 use super::store::{Shared, WatchSlot};
 use super::{Error, ErrorKind, KeyValue, Keys, Revision, Store};
-use crate::watch::{Create, KeyRange, Listener, Told};
+use crate::watch::{Create, KeyRange, LocalWatcher, WatchUpdate};
 
 impl Store {
     /// Watches keys for changes after the latest revision that this member has applied at the time of the call.
@@ -84,11 +84,11 @@ impl Watch {
         let range =
             range.ok_or_else(|| Error::invalid("the key or the range of the watch is empty"))?;
         let create = Create {
-            with_previous: self.with_previous,
-            ..Create::plain(Some(range), self.next_revision.get())
+            prev_kv: self.with_previous,
+            ..Create::new(Some(range), self.next_revision.get())
         };
         let store = self.store.upgrade().ok_or_else(Error::stopped)?;
-        store.register_watch(|handle| Listener::new(handle.node.hub(), create))
+        store.register_watch(|handle| LocalWatcher::new(handle.node.hub(), create))
     }
 
     fn poll_revision(&mut self, context: &mut Context<'_>) -> Poll<Result<Vec<Event>, Error>> {
@@ -107,16 +107,16 @@ impl Watch {
             let mut listener = slot.lock();
             let listener = listener.as_mut().ok_or_else(Error::stopped)?;
             match ready!(listener.poll_next(context)) {
-                Ok(Told::Events { events, .. }) => self
+                Ok(WatchUpdate::Events { events, .. }) => self
                     .buffered
                     .extend(events.into_iter().map(Event::from_proto)),
-                Ok(Told::Progress(_)) => {}
-                Ok(Told::Compacted(revision)) => {
+                Ok(WatchUpdate::Progress(_)) => {}
+                Ok(WatchUpdate::Compacted(revision)) => {
                     let message =
                         format!("the history before revision {revision} has been compacted");
                     return Poll::Ready(Err(Error::new(ErrorKind::Compacted, message)));
                 }
-                Ok(Told::Ended) | Err(_) => return Poll::Ready(Err(Error::stopped())),
+                Ok(WatchUpdate::Ended) | Err(_) => return Poll::Ready(Err(Error::stopped())),
             }
         }
     }

@@ -7,30 +7,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_state::Auth;
-use holdfast_state::auth::Caller as Known;
+use holdfast_state::auth::Caller as ResolvedCaller;
 use holdfast_state::types::auth_error::AuthError;
-pub use sessions::{Session, Sessions, new_token};
+pub(crate) use sessions::Sessions;
+pub use sessions::{Session, new_token};
 
-/// What a token says.
+/// The claims of a token.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Claims {
     /// The user name.
     pub user: String,
-    /// The revision of the auth data at which it was made.
+    /// The auth revision at which the token was issued.
     pub revision: u64,
-    /// How long it still lives; none if it has no end.
-    pub left: Option<Duration>,
+    /// The remaining lifetime, or `None` if the token does not expire.
+    pub expires_in: Option<Duration>,
 }
 
-/// In whose name something is done.
+/// The identity on whose behalf a request runs.
 #[derive(Clone, Debug)]
 pub enum Caller {
-    /// The node itself, which may do everything.
+    /// The node itself, which has all permissions.
     Node,
-    /// A client that has not logged in.
-    Nobody,
-    /// A client whose token nobody knows.
-    Stranger,
+    /// A client without credentials.
+    Anonymous,
+    /// A client with an unknown token.
+    UnknownToken,
     /// A client with a token.
     Session(Arc<Session>),
     /// A client whose certificate names this user.
@@ -38,57 +39,57 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// A client whose password was checked when the auth data had this revision.
-    pub fn checked(user: &str, revision: u64) -> Self {
+    /// Returns the caller for a user whose password was verified at this auth revision.
+    pub fn authenticated(user: &str, revision: u64) -> Self {
         let claims = Claims {
             user: user.to_owned(),
             revision,
-            left: None,
+            expires_in: None,
         };
         Self::Session(Arc::new(Session::signed(claims, Duration::ZERO)))
     }
 
-    /// The user; empty if there is none.
+    /// Returns the user name, or an empty string if there is none.
     pub fn name(&self) -> &str {
         match self {
-            Self::Node | Self::Nobody | Self::Stranger => "",
+            Self::Node | Self::Anonymous | Self::UnknownToken => "",
             Self::Session(session) => session.user(),
             Self::Certificate(user) => user,
         }
     }
 
-    /// The caller as the rule must know it. `now` tells the time of the node's clock, which only tokens need.
-    pub(crate) fn known<'a>(
+    /// Resolves the caller for authorization. `now` reads the node's clock, and is called only for tokens.
+    pub(crate) fn resolve<'a>(
         &'a self,
         auth: &Auth,
         now: impl FnOnce() -> Duration,
-    ) -> Result<Known<'a>, AuthError> {
+    ) -> Result<ResolvedCaller<'a>, AuthError> {
         let client = |user: &'a str, revision: u64| {
-            Ok(Known::Client {
+            Ok(ResolvedCaller::Client {
                 user,
                 // In a command, 0 means the node itself.
                 revision: revision.max(1),
             })
         };
         match self {
-            Self::Node | Self::Nobody => Ok(self.unnamed()),
-            // As in etcd, tokens mean nothing as long as rights are not enforced.
-            _ if !auth.is_enabled() => Ok(self.unnamed()),
+            Self::Node | Self::Anonymous => Ok(self.without_user()),
+            // As in etcd, tokens are ignored while auth is disabled.
+            _ if !auth.is_enabled() => Ok(self.without_user()),
             Self::Session(session) if session.is_alive(now()) => {
                 let revision = session.revision().unwrap_or(auth.revision());
                 client(session.user(), revision)
             }
-            Self::Session(_) | Self::Stranger => Err(AuthError::InvalidToken),
+            Self::Session(_) | Self::UnknownToken => Err(AuthError::InvalidToken),
             Self::Certificate(user) => client(user, auth.revision()),
         }
     }
 
-    /// The caller as long as rights are not enforced: the node, or nobody.
-    pub(crate) fn unnamed(&self) -> Known<'static> {
+    /// Resolves the caller while auth is disabled: either the node or an anonymous client.
+    pub(crate) fn without_user(&self) -> ResolvedCaller<'static> {
         match self {
-            Self::Node => Known::Node,
-            // Who has no name has no rights, at whatever revision.
-            _ => Known::Client {
+            Self::Node => ResolvedCaller::Node,
+            // An anonymous client has no permissions at any revision.
+            _ => ResolvedCaller::Client {
                 user: "",
                 revision: 1,
             },
@@ -101,23 +102,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_caller_whose_token_is_over_never_counts_as_the_node_or_as_nobody() {
+    fn clients_are_anonymous_while_auth_is_disabled() {
         let now = Duration::from_secs(1);
         let auth = Auth::default();
         let session = Caller::Session(Arc::new(Session::signed(
             Claims {
                 user: "ann".to_owned(),
                 revision: 0,
-                left: Some(Duration::from_secs(1)),
+                expires_in: Some(Duration::from_secs(1)),
             },
             now,
         )));
-        // Before rights are enforced, everybody is nobody, and a token that claims revision 0 is still a client's.
-        for caller in [&session, &Caller::Stranger, &Caller::Nobody] {
-            let known = caller.known(&auth, || unreachable!("nobody has a token"));
+        // While auth is disabled, every client is anonymous, and a token with revision 0 does not count as the node.
+        for caller in [&session, &Caller::UnknownToken, &Caller::Anonymous] {
+            let known = caller.resolve(&auth, || unreachable!("tokens are ignored"));
             assert_eq!(
                 known,
-                Ok(Known::Client {
+                Ok(ResolvedCaller::Client {
                     user: "",
                     revision: 1
                 })

@@ -1,7 +1,7 @@
-//! The replicated marker which says that a store holds the objects of Holdfast's own Kubernetes API.
+//! The replicated marker that indicates that a store holds the objects of Holdfast's own Kubernetes API.
 //!
-//! It is an ordinary key, so it travels with the log, with snapshots and with backups. Every member guards `/registry/` by
-//! it, whether or not that member serves the API. kube-apiserver never writes below `/registry/holdfast/`.
+//! It is an ordinary key, so it is replicated and included in snapshots and backups. Every member guards `/registry/`
+//! based on it, whether or not that member serves the API. kube-apiserver never writes below `/registry/holdfast/`.
 
 use holdfast_state::View;
 use holdfast_state::mvcc::range::Interval;
@@ -12,7 +12,8 @@ pub const KEY: &str = "/registry/holdfast/api";
 /// The key that signs service account tokens. It is not an object, so no RBAC role can reveal it.
 pub const SIGNING_KEY: &str = "/registry/holdfast/signing-key";
 
-/// Whether the store is marked. The signing key counts too: data from before the marker has only that.
+/// Returns whether the store is marked. The signing key also counts, because data that predates the marker has only
+/// that.
 pub fn is_set(view: &View) -> bool {
     let own_keys = Interval {
         start: b"/registry/holdfast/",
@@ -33,17 +34,18 @@ pub enum Enforcement {
     Always,
 }
 
-/// What the client of a watch must be, beyond what its certificate proves. Roles change while a watch lasts.
+/// The requirement on a watch's client, beyond its certificate. It is rechecked, because roles can change during a
+/// watch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchRule {
-    /// When the client must be one of etcd's users.
+    /// When the client must authenticate as an etcd user.
     pub enforcement: Enforcement,
     /// Whether that user needs the role `root`.
     pub needs_root: bool,
 }
 
 impl Enforcement {
-    /// Whether the rule applies to this state.
+    /// Returns whether the rule applies to this state.
     pub fn applies(self, view: &View) -> bool {
         self == Self::Always || self == Self::IfMarked && is_set(view)
     }

@@ -1,6 +1,6 @@
-//! The tokens that clients have got from any member of the cluster, and how long each still lives.
+//! The tokens that any member of the cluster has issued, and their expiry.
 //!
-//! The log tells every member of a new token. It carries only the token's hash, and nothing else is kept.
+//! New tokens are replicated through the log. Only their hashes are logged and stored.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,41 +16,43 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 
 use super::Claims;
 
-/// How many tokens are kept. Beyond that, the ones that were not used for longest end.
-const MOST: usize = 100_000;
+/// The maximum number of tokens. Beyond it, the least recently used ones are revoked.
+const MAX_SESSIONS: usize = 100_000;
 
-/// How long a token lives after its last use, if the settings do not say so.
+/// The default lifetime of a token after its last use.
 const DEFAULT_TTL: Duration = Duration::from_secs(300);
 
-/// A use is noted only if the last one is at least this old, or half of the time that the token lives. To note each one
-/// would cost more than the request, on many processors.
-const NOTED_MS: u64 = 1_000;
+/// A token is renewed only if the last renewal is at least this old, or half the TTL. On many cores, renewing on every
+/// use would cost more than the request.
+const RENEW_INTERVAL_MS: u64 = 1_000;
 
-/// A client that has logged in.
+/// An authenticated client.
 #[derive(Debug)]
 pub struct Session {
     user: Box<str>,
-    /// For a signed token: the revision of the auth data at which it was made.
+    /// For a signed token, the auth revision at which it was issued.
     revision: Option<u64>,
-    /// In milliseconds of the node's clock; 0 if it has ended early.
-    ends: AtomicU64,
-    /// How long it lives after its last use; 0 if its end is fixed.
+    /// In milliseconds on the node's clock, or 0 if the token was revoked.
+    expires_at: AtomicU64,
+    /// The lifetime after the last use, or 0 if the expiry is fixed.
     ttl: u64,
 }
 
 impl Session {
-    /// For a signed token that was checked now.
+    /// Creates a session for a signed token that was verified at `now`.
     pub fn signed(claims: Claims, now: Duration) -> Self {
-        let ends = claims.left.map_or(u64::MAX, |left| millis(now + left));
+        let expires_at = claims
+            .expires_in
+            .map_or(u64::MAX, |expires_in| millis(now + expires_in));
         Self {
             user: claims.user.into(),
             revision: Some(claims.revision),
-            ends: AtomicU64::new(ends),
+            expires_at: AtomicU64::new(expires_at),
             ttl: 0,
         }
     }
 
-    /// The user.
+    /// Returns the user name.
     pub fn user(&self) -> &str {
         &self.user
     }
@@ -59,25 +61,28 @@ impl Session {
         self.revision
     }
 
-    /// Whether the token is still valid. If so, this was a use of it.
+    /// Returns whether the token is still valid, and renews it if so.
     pub(super) fn is_alive(&self, now: Duration) -> bool {
         let now = millis(now);
-        let ends = self.ends.load(Ordering::Relaxed);
-        if now >= ends {
+        let expires_at = self.expires_at.load(Ordering::Relaxed);
+        if now >= expires_at {
             return false;
         }
         let renewed = now + self.ttl;
-        if self.ttl > 0 && renewed >= ends + NOTED_MS.min(self.ttl / 2) {
-            // If this fails, another request has noted its use, or the session was ended.
-            let _ = self
-                .ends
-                .compare_exchange(ends, renewed, Ordering::Relaxed, Ordering::Relaxed);
+        if self.ttl > 0 && renewed >= expires_at + RENEW_INTERVAL_MS.min(self.ttl / 2) {
+            // A failure means that another request renewed the session, or that it was revoked.
+            let _ = self.expires_at.compare_exchange(
+                expires_at,
+                renewed,
+                Ordering::Relaxed,
+                Ordering::Relaxed,
+            );
         }
         true
     }
 
     fn end(&self) {
-        self.ends.store(0, Ordering::Relaxed);
+        self.expires_at.store(0, Ordering::Relaxed);
     }
 }
 
@@ -85,7 +90,7 @@ fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// All tokens, by their hashes.
+/// All sessions, by token hash.
 pub struct Sessions {
     by_hash: RwLock<HashMap<Box<[u8]>, Arc<Session>>>,
     ttl: AtomicU64,
@@ -101,73 +106,80 @@ impl Default for Sessions {
 }
 
 impl Sessions {
-    /// Sets how long tokens live after their last use; zero for the default. Tokens that the log has told so far end: it
-    /// does not tell how old they are.
-    pub fn begin(&self, ttl: Duration) {
+    /// Sets the TTL of tokens, with zero for the default. Revokes the tokens replayed from the log so far, because
+    /// their age is unknown.
+    pub fn reset(&self, ttl: Duration) {
         let ttl = if ttl.is_zero() { DEFAULT_TTL } else { ttl };
         self.ttl.store(millis(ttl), Ordering::Relaxed);
         self.clear();
     }
 
-    /// The session of a token.
+    /// Returns the session of a token.
     pub fn find(&self, token: &[u8]) -> Option<Arc<Session>> {
         let hash = hash(token);
         let bytes: &[u8] = hash.as_ref();
         self.by_hash.read().get(bytes).cloned()
     }
 
-    /// Takes over what applied commands did.
-    pub fn changed(&self, changes: &[TokenChange], now: Duration) {
+    /// Applies the token changes of applied commands.
+    pub fn apply(&self, changes: &[TokenChange], now: Duration) {
         for change in changes {
             match change {
-                TokenChange::Issued { user, token } => self.began(user, token, now),
-                TokenChange::Revoked { user } => self.end_those(|session| *session.user == **user),
+                TokenChange::Issued { user, token } => self.insert(user, token, now),
+                TokenChange::Revoked { user } => {
+                    self.revoke_where(|session| *session.user == **user)
+                }
                 TokenChange::AllRevoked => self.clear(),
             }
         }
     }
 
-    /// Ends all of them.
+    /// Revokes all sessions.
     pub fn clear(&self) {
-        self.end_those(|_| true);
+        self.revoke_where(|_| true);
     }
 
-    fn began(&self, user: &str, hash: &[u8], now: Duration) {
-        if self.by_hash.read().len() >= MOST {
-            self.make_room();
+    fn insert(&self, user: &str, hash: &[u8], now: Duration) {
+        if self.by_hash.read().len() >= MAX_SESSIONS {
+            self.evict_oldest();
         }
         let ttl = self.ttl.load(Ordering::Relaxed);
         let session = Session {
             user: user.into(),
             revision: None,
-            ends: AtomicU64::new(millis(now) + ttl),
+            expires_at: AtomicU64::new(millis(now) + ttl),
             ttl,
         };
         self.by_hash.write().insert(hash.into(), Arc::new(session));
     }
 
-    /// Ends the half that was not used for longest.
-    fn make_room(&self) {
-        let ends = |session: &Session| session.ends.load(Ordering::Relaxed);
-        let mut all: Vec<u64> = self.by_hash.read().values().map(|one| ends(one)).collect();
+    /// Revokes the least recently used half of the sessions.
+    fn evict_oldest(&self) {
+        let expires_at = |session: &Session| session.expires_at.load(Ordering::Relaxed);
+        let mut all: Vec<u64> = self
+            .by_hash
+            .read()
+            .values()
+            .map(|one| expires_at(one))
+            .collect();
         let middle = all.len() / 2;
         let (_, &mut middle, _) = all.select_nth_unstable(middle);
-        self.end_those(|session| ends(session) <= middle);
+        self.revoke_where(|session| expires_at(session) <= middle);
     }
 
-    fn end_those(&self, is_over: impl Fn(&Session) -> bool) {
+    fn revoke_where(&self, should_revoke: impl Fn(&Session) -> bool) {
         self.by_hash.write().retain(|_, session| {
-            let is_over = is_over(session);
-            if is_over {
-                // Connections remember their last session.
+            let should_revoke = should_revoke(session);
+            if should_revoke {
+                // Connections cache their last session.
                 session.end();
             }
-            !is_over
+            !should_revoke
         });
     }
 }
 
-/// A new token, and its hash; none if the system has no randomness.
+/// Generates a token and its hash. Returns `None` if the system RNG fails.
 pub fn new_token() -> Option<(String, Vec<u8>)> {
     let mut random = [0; 24];
     SystemRandom::new().fill(&mut random).ok()?;
@@ -188,11 +200,11 @@ mod tests {
 
     fn log_in(sessions: &Sessions, user: &str, now: Duration) -> String {
         let (token, hash) = new_token().unwrap();
-        let began = TokenChange::Issued {
+        let insert = TokenChange::Issued {
             user: user.to_owned(),
             token: hash.into(),
         };
-        sessions.changed(&[began], now);
+        sessions.apply(&[insert], now);
         token
     }
 
@@ -200,7 +212,7 @@ mod tests {
     fn a_token_lives_as_long_as_it_is_used() {
         let sessions = Sessions::default();
         for ttl in [10, 1].map(Duration::from_secs) {
-            sessions.begin(ttl);
+            sessions.reset(ttl);
             let token = log_in(&sessions, "ann", START);
             let session = sessions.find(token.as_bytes()).unwrap();
             for uses in 1..=3 {
@@ -212,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_tokens_reaches_those_who_remember_them() {
+    fn revocation_invalidates_cached_sessions() {
         let sessions = Sessions::default();
         let find = |token: &String| sessions.find(token.as_bytes());
         let (ann, bob) = (
@@ -223,25 +235,25 @@ mod tests {
         let ended = TokenChange::Revoked {
             user: "ann".to_owned(),
         };
-        sessions.changed(&[ended], START);
+        sessions.apply(&[ended], START);
         assert!(!anns.is_alive(START) && find(&ann).is_none());
         assert!(bobs.is_alive(START) && find(&bob).is_some());
-        sessions.changed(&[TokenChange::AllRevoked], START);
+        sessions.apply(&[TokenChange::AllRevoked], START);
         assert!(!bobs.is_alive(START) && find(&bob).is_none());
     }
 
     #[test]
-    fn too_many_tokens_push_out_those_that_were_not_used_for_longest() {
+    fn the_least_recently_used_tokens_are_evicted() {
         let sessions = Sessions::default();
         let first = log_in(&sessions, "ann", START);
         let at = |number: usize| START + Duration::from_millis(number as u64);
-        for number in 1..MOST {
+        for number in 1..MAX_SESSIONS {
             let hash = number.to_be_bytes();
-            sessions.began("bob", &hash, at(number));
+            sessions.insert("bob", &hash, at(number));
         }
-        let last = log_in(&sessions, "ann", at(MOST));
+        let last = log_in(&sessions, "ann", at(MAX_SESSIONS));
         assert!(sessions.find(first.as_bytes()).is_none());
         assert!(sessions.find(last.as_bytes()).is_some());
-        assert!(sessions.by_hash.read().len() <= MOST / 2 + 1);
+        assert!(sessions.by_hash.read().len() <= MAX_SESSIONS / 2 + 1);
     }
 }

@@ -6,52 +6,58 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
-use super::{Failure, Progress};
+use super::{BackupError, Progress};
 
-/// Bytes of a digest.
-pub const DIGEST: usize = 32;
+/// The length of the digest.
+pub const DIGEST_LEN: usize = 32;
 
-/// A database consists of whole sectors, so the remainder shows whether there is a digest behind it.
+/// A database consists of whole sectors, so the remainder of the size shows whether a digest follows.
 const SECTOR: u64 = 512;
 
 /// Opens a file for reading.
-pub fn open(path: &Path) -> Result<File, Failure> {
+pub fn open(path: &Path) -> Result<File, BackupError> {
     File::open(path).map_err(|error| format!("cannot open {}: {error}", path.display()).into())
 }
 
-/// Whether a file of this size ends in a digest.
+/// Returns whether a file of this size ends in a digest.
 pub fn has_digest(size: u64) -> bool {
-    size % SECTOR == DIGEST as u64
+    size % SECTOR == DIGEST_LEN as u64
 }
 
-/// The digest of the database in a file. Unless `skips_hash_check`, it must match the one at the end of the file.
+/// Returns the digest of the database in a file. Unless `skips_hash_check` is set, it must match the trailing one.
 pub fn digest(
     path: &Path,
     file: &File,
     skips_hash_check: bool,
     report: &mut dyn FnMut(Progress<'_>),
-) -> Result<[u8; DIGEST], Failure> {
-    let shown = path.display();
-    let failed = |error: io::Error| Failure::from(format!("cannot read {shown}: {error}"));
+) -> Result<[u8; DIGEST_LEN], BackupError> {
+    let name = path.display();
+    let failed = |error: io::Error| BackupError::from(format!("cannot read {name}: {error}"));
     let size = file.metadata().map_err(failed)?.len();
     if !skips_hash_check && !has_digest(size) {
         return Err(format!(
-            "{shown} has no digest at its end: it is an incomplete snapshot, or a copy of a database file; \
+            "{name} has no digest at its end: it is an incomplete snapshot, or a copy of a database file; \
              to use such a copy, add --skip-hash-check"
         )
         .into());
     }
     let mut digest = Sha256::new();
-    let mut left = size - if has_digest(size) { DIGEST as u64 } else { 0 };
+    let mut remaining = size
+        - if has_digest(size) {
+            DIGEST_LEN as u64
+        } else {
+            0
+        };
     let mut buffer = vec![0; 1 << 20];
     let mut reader = file;
-    while left > 0 {
-        let len = usize::try_from(left).map_or(buffer.len(), |left| left.min(buffer.len()));
+    while remaining > 0 {
+        let len = usize::try_from(remaining)
+            .map_or(buffer.len(), |remaining| remaining.min(buffer.len()));
         reader.read_exact(&mut buffer[..len]).map_err(failed)?;
         digest.update(&buffer[..len]);
-        left -= len as u64;
+        remaining -= len as u64;
         report(Progress::Verifying {
-            bytes: size - left,
+            bytes: size - remaining,
             total: size,
         });
     }
@@ -59,7 +65,7 @@ pub fn digest(
     if skips_hash_check {
         return Ok(found.into());
     }
-    let mut expected = [0; DIGEST];
+    let mut expected = [0; DIGEST_LEN];
     reader.read_exact(&mut expected).map_err(failed)?;
     if found[..] != expected {
         let hex = |bytes: &[u8]| {
@@ -69,7 +75,7 @@ pub fn digest(
                 .collect::<String>()
         };
         return Err(format!(
-            "{shown} is damaged: its SHA-256 is {}, but the one at its end is {}",
+            "{name} is corrupt: its SHA-256 is {}, but the one at its end is {}",
             hex(&found),
             hex(&expected)
         )

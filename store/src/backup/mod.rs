@@ -5,7 +5,7 @@ pub mod restore;
 pub mod save;
 
 /// The error of an operation on a snapshot file. Its message is meant for the operator.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub type BackupError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Progress of an operation on a snapshot file.
 #[derive(Clone, Copy, Debug)]

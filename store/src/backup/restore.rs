@@ -1,7 +1,7 @@
 //! Creates a data directory from a snapshot file.
 //!
-//! The folder's identity is written last. Until then no node starts on it, and another restore begins anew. So no node
-//! ever serves half a database, whenever a crash comes.
+//! The identity file is written last. Until then no node can start, and another restore starts over, so a crash never
+//! leaves a partial database in service.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -16,15 +16,16 @@ use holdfast_state::wal::{Wal, WalOptions};
 use holdfast_state::{LogId, Membership, StateEngine, StoredMembership, Vote};
 use parking_lot::Mutex;
 
-use super::{Failure, Progress, file};
-use crate::bootstrap::{Config, Founding, bootstrap, ids};
-use crate::storage::data_dir::{Identity, Restoring};
+use super::{BackupError, Progress, file};
+use crate::bootstrap::{Config, InitialCluster, bootstrap, ids};
+use crate::storage::data_dir::{Identity, RestoreDir};
 use crate::version::ETCD_CLUSTER_VERSION;
 
-/// The raft log begins after this entry, which stands for everything that was in the file.
+/// The Raft log starts after this entry, which represents the contents of the snapshot.
 const APPLIED: LogId = LogId { term: 1, index: 1 };
 
-/// Clients of Kubernetes resume at revisions from after the backup. This is more than a week of 1,500 writes a second.
+/// Kubernetes clients resume from revisions later than the backup. This covers more than a week at 1,500 writes per
+/// second.
 const KUBERNETES_BUMP: i64 = 1_000_000_000;
 
 /// Options of a restore.
@@ -42,21 +43,21 @@ pub fn restore(
     config: &Config,
     options: Options,
     report: &mut dyn FnMut(Progress<'_>),
-) -> Result<(), Failure> {
+) -> Result<(), BackupError> {
     let file = file::open(path)?;
     let digest = file::digest(path, &file, options.skips_hash_check, report)?;
     let in_file =
-        |error: &dyn std::fmt::Display| Failure::from(format!("{}: {error}", path.display()));
+        |error: &dyn std::fmt::Display| BackupError::from(format!("{}: {error}", path.display()));
     let database = Database::open(&file).map_err(|error| in_file(&error))?;
     let summary = import::inspect(&database).map_err(|error| in_file(&error))?;
     check(path, &summary, report)?;
 
-    let Founding {
+    let InitialCluster {
         mut identity,
         members,
     } = bootstrap(config)?;
     let ids: BTreeSet<u64> = members.iter().map(|member| member.id).collect();
-    let founders: Vec<u64> = ids.iter().copied().collect();
+    let member_ids: Vec<u64> = ids.iter().copied().collect();
     let raised_by = match options.bump_revision {
         Some(bump) => bump,
         None if import::has_prefix(&database, b"/registry/")
@@ -72,10 +73,10 @@ pub fn restore(
         None => 0,
     };
     identity.cluster_id =
-        ids::restored_cluster_id(&founders, &digest, raised_by, summary.is_auth_enabled);
-    let folder = Restoring::begin(&config.data_dir, config.wal_dir.as_deref(), identity)?;
-    let is_alone = members.len() == 1;
-    let beginning = InitialState {
+        ids::restored_cluster_id(&member_ids, &digest, raised_by, summary.is_auth_enabled);
+    let dir = RestoreDir::begin(&config.data_dir, config.wal_dir.as_deref(), identity)?;
+    let is_single_member = members.len() == 1;
+    let bootstrap_mode = InitialState {
         applied: APPLIED,
         membership: StoredMembership {
             log_id: Some(APPLIED),
@@ -88,9 +89,9 @@ pub fn restore(
         bump_revision: (raised_by > 0).then_some(raised_by),
     };
     let imported = {
-        let engine = engine(&folder)?;
+        let engine = engine(&dir)?;
         let total = database.size();
-        let imported = import::import(&database, &*engine, &beginning, &mut |imported| {
+        let imported = import::import(&database, &*engine, &bootstrap_mode, &mut |imported| {
             let ImportStats {
                 bytes, versions, ..
             } = *imported;
@@ -103,8 +104,8 @@ pub fn restore(
         // The engine is closed here, and all of its files are complete.
         imported.map_err(|error| in_file(&error))?
     };
-    begin_log(&folder, identity, is_alone)?;
-    folder.finish()?;
+    init_wal(&dir, identity, is_single_member)?;
+    dir.finish()?;
     let ImportStats {
         revision,
         compact_revision,
@@ -123,24 +124,24 @@ pub fn restore(
     Ok(())
 }
 
-/// Refuses what cannot be restored, and reports what will be different.
+/// Rejects a snapshot that cannot be restored, and reports what will differ after the restore.
 fn check(
     path: &Path,
     summary: &Summary,
     report: &mut dyn FnMut(Progress<'_>),
-) -> Result<(), Failure> {
-    let shown = path.display();
+) -> Result<(), BackupError> {
+    let name = path.display();
     if let Some(version) = &summary.storage_version
         && minor(version).is_none_or(|found| Some(found) > minor(ETCD_CLUSTER_VERSION))
     {
         return Err(format!(
-            "{shown} has etcd's storage version {version}; this Holdfast knows only versions up to {ETCD_CLUSTER_VERSION}"
+            "{name} has etcd's storage version {version}; this Holdfast supports only versions up to {ETCD_CLUSTER_VERSION}"
         )
         .into());
     }
     if summary.is_auth_enabled {
         report(Progress::Note(
-            "users and roles are enforced, as they were in the old cluster: clients must log in",
+            "authentication is enabled, as in the old cluster: clients must log in",
         ));
     }
     for alarm in &summary.alarms {
@@ -153,16 +154,20 @@ fn check(
     Ok(())
 }
 
-/// Major and minor version.
+/// Parses the major and minor version.
 fn minor(version: &str) -> Option<(u32, u32)> {
     let mut parts = version.split('.');
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
-/// Makes an empty log that continues after the restored state.
-fn begin_log(folder: &Restoring, identity: Identity, is_alone: bool) -> Result<(), Failure> {
+/// Creates an empty WAL that continues after the restored state.
+fn init_wal(
+    dir: &RestoreDir,
+    identity: Identity,
+    is_single_member: bool,
+) -> Result<(), BackupError> {
     let options = WalOptions::new(identity.cluster_id, identity.member_id);
-    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(folder.wal())), options)?;
+    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(dir.wal())), options)?;
     let results = Arc::new(Mutex::new(Vec::new()));
     let done = || {
         let results = results.clone();
@@ -172,8 +177,8 @@ fn begin_log(folder: &Restoring, identity: Identity, is_alone: bool) -> Result<(
         Vote {
             term: APPLIED.term,
             voted_for: Some(identity.member_id),
-            // A lone member leads at once; of several, none leads yet.
-            committed: is_alone,
+            // A single member becomes leader immediately; a larger cluster needs an election.
+            committed: is_single_member,
         },
         done(),
     );
@@ -189,8 +194,8 @@ fn begin_log(folder: &Restoring, identity: Identity, is_alone: bool) -> Result<(
     }
 }
 
-fn engine(folder: &Restoring) -> Result<Box<dyn StateEngine>, Failure> {
+fn engine(dir: &RestoreDir) -> Result<Box<dyn StateEngine>, BackupError> {
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
-    let engine = RocksEngine::open(&folder.database(), &RocksOptions::default())?;
+    let engine = RocksEngine::open(&dir.database(), &RocksOptions::default())?;
     Ok(Box::new(engine))
 }

@@ -9,21 +9,21 @@ use holdfast_state::backup::export::{self, ExportError, ExportStats};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
-use super::Failure;
+use super::BackupError;
 use crate::bootstrap::MemberHandle;
 
 /// Memory for sorting the state; the rest is sorted on disk.
 const SORT_BYTES: usize = 64 << 20;
 
-/// Disk space that a snapshot leaves to the node: more than writes need to be accepted (`disk_space.rs`).
-const RESERVE: u64 = 512 << 20;
+/// The disk space that a snapshot must leave free. It exceeds what the disk monitor requires for writes.
+const DISK_RESERVE_BYTES: u64 = 512 << 20;
 
-/// The storage and cluster version that the file claims. etcd 3.6 refuses any newer one, and then data could not go back to
-/// it. 3.7 takes this one, too: the form of the file is the same.
+/// The storage and cluster version written to the file. etcd 3.6 rejects newer ones, which would prevent migrating
+/// back. etcd 3.7 also accepts this one, because the file format is the same.
 const CLAIMED_VERSION: &str = "3.6.0";
 
 /// Writes a snapshot with its checksum to `path`, atomically and durably. Returns its revision.
-pub(crate) fn save(handle: &MemberHandle, path: &Path) -> Result<i64, Failure> {
+pub(crate) fn save(handle: &MemberHandle, path: &Path) -> Result<i64, BackupError> {
     let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
     let directory = path
         .parent()
@@ -54,12 +54,12 @@ fn append_checksum(file: &mut File) -> io::Result<()> {
 
 /// Writes the database, without a checksum, to `out`. This blocks.
 ///
-/// `folder` holds a temporary file, and the export fails if its volume runs low on space. `check_cancelled` is called
+/// `dir` holds a temporary file, and the export fails if its volume runs low on space. `check_cancelled` is called
 /// periodically, and its error aborts the export.
 pub fn export(
     handle: &MemberHandle,
     out: &mut File,
-    folder: &Path,
+    dir: &Path,
     check_cancelled: impl Fn() -> Result<(), String>,
 ) -> Result<ExportStats, ExportError> {
     let node = &handle.node;
@@ -77,34 +77,34 @@ pub fn export(
         removed,
         sort_bytes: SORT_BYTES,
     };
-    let mut go_on = || {
+    let mut check = || {
         check_cancelled()?;
-        let space = rustix::fs::statvfs(folder).map_err(|error| error.to_string())?;
+        let space = rustix::fs::statvfs(dir).map_err(|error| error.to_string())?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
-        if free < RESERVE {
+        if free < DISK_RESERVE_BYTES {
             return Err(format!(
                 "{} has only {free} bytes of free disk space left, and the node needs them; free as much space as \
                  the database takes",
-                folder.display()
+                dir.display()
             ));
         }
         Ok(())
     };
-    go_on().map_err(ExportError::Cancelled)?;
-    let temporary = tempfile::tempfile_in(folder)?;
+    check().map_err(ExportError::Cancelled)?;
+    let temporary = tempfile::tempfile_in(dir)?;
     let out = BufWriter::with_capacity(1 << 20, out);
-    let (mut out, exported) = export::export(node.reader(), out, &temporary, &options, &mut go_on)?;
+    let (mut out, exported) = export::export(node.reader(), out, &temporary, &options, &mut check)?;
     out.flush()?;
     Ok(exported)
 }
 
-/// A member as etcd stores it.
+/// Encodes a member as etcd stores it.
 fn attributes(member: &Member) -> (u64, String) {
     let mut attributes = json!({
         "id": member.id,
         "peerURLs": member.peer_urls,
     });
-    // Empty fields are left out.
+    // Empty fields are omitted.
     if member.is_learner {
         attributes["isLearner"] = true.into();
     }

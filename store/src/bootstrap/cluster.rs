@@ -1,4 +1,4 @@
-//! The other members of a node that starts: who they are, how they are reached, and what they are told of it.
+//! Cluster bootstrap: determines the initial members, sets up the peer transport, and publishes this member.
 
 use std::io;
 use std::sync::Arc;
@@ -11,37 +11,37 @@ use holdfast_net::tls::Tls;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use tokio::runtime::Handle;
 
-use super::storage::Home;
+use super::storage::MemberStorage;
 use super::{Config, StartError, ids, publish};
 use crate::metrics::Metrics;
-use crate::raft::Beginning;
-use crate::raft::node::{Call, Node};
+use crate::raft::BootstrapMode;
+use crate::raft::node::{Node, RequestContext};
 use crate::runtime::rlimit::OpenFiles;
 use crate::storage::data_dir::{DataDirError, Identity};
 use crate::storage::peer_progress;
-use crate::storage::peer_progress::Memory;
+use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport;
-use crate::transport::addresses::Addresses;
-use crate::transport::client::{Grpc, Speaker};
-use crate::transport::handshake::{Greeter, too_old};
-use crate::transport::identity::Identities;
-use crate::transport::server::{MAX_MESSAGE, PeerService};
+use crate::transport::addresses::PeerAddresses;
+use crate::transport::client::{GrpcTransport, PeerClientConfig};
+use crate::transport::handshake::{Handshaker, unsupported_feature_level};
+use crate::transport::identity::IdentityVerifier;
+use crate::transport::server::{MAX_MESSAGE_BYTES, PeerService};
 use crate::transport::{Inbound, Transport};
-use crate::types::CallError;
+use crate::types::NodeError;
 
-/// How long after a failed try this member is published again.
-const PUBLISH_AGAIN: Duration = Duration::from_secs(1);
+/// The delay before publishing is retried.
+const PUBLISH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The members of a cluster that this node founds or joins.
-pub struct Founding {
+/// The members of a cluster that this node creates or joins.
+pub(crate) struct InitialCluster {
     /// The IDs of the cluster and of this member.
     pub identity: Identity,
-    /// With their ids, names and peer addresses.
+    /// The members, with their IDs, names and peer URLs.
     pub members: Vec<Member>,
 }
 
-/// The ids of a new cluster, computed from the settings.
-pub fn bootstrap(config: &Config) -> Result<Founding, StartError> {
+/// Computes the IDs of a new cluster from the configuration.
+pub(crate) fn bootstrap(config: &Config) -> Result<InitialCluster, StartError> {
     let member = |(name, peer_urls): (String, Vec<String>)| Member {
         id: ids::bootstrap_member_id(&peer_urls, &config.initial_cluster_token),
         name,
@@ -51,7 +51,7 @@ pub fn bootstrap(config: &Config) -> Result<Founding, StartError> {
     let members: Vec<_> = config.initial_members()?.into_iter().map(member).collect();
     let own = members.iter().find(|member| member.name == config.name);
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
-    Ok(Founding {
+    Ok(InitialCluster {
         identity: Identity {
             cluster_id: ids::cluster_id(&ids),
             // `initial_members` has checked that there is one.
@@ -61,19 +61,19 @@ pub fn bootstrap(config: &Config) -> Result<Founding, StartError> {
     })
 }
 
-/// Members that are started together find each other in less time, so nothing is logged before.
-const QUIET: Duration = Duration::from_secs(2);
+/// Members that start together connect faster than this, so no warning is logged earlier.
+const JOIN_WARNING_DELAY: Duration = Duration::from_secs(2);
 
-/// How long a joining member looks for one that knows the cluster.
-pub(super) const JOIN_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a joining member keeps trying to reach the cluster.
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Asks the others for the ids of a cluster that knows this member already. `is_first`: this member has no data yet.
+/// Fetches the IDs from a cluster to which this member has been added. `is_first` means that it has no data yet.
 pub(super) fn join(
     config: &Config,
     dialer: &Dialer,
     is_first: bool,
-    patience: Duration,
-) -> Result<Founding, StartError> {
+    timeout: Duration,
+) -> Result<InitialCluster, StartError> {
     let others = config.initial_cluster.iter();
     let others: Vec<&String> = others
         .filter(|(name, _)| *name != config.name)
@@ -82,56 +82,56 @@ pub(super) fn join(
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let began = Instant::now();
-    let mut is_told = false;
+    let started = Instant::now();
+    let mut has_warned = false;
     let mut reason = "--initial-cluster names no other member".to_owned();
     while !others.is_empty() {
         for url in &others {
-            let reply = match runtime.block_on(transport::client::members(dialer, url)) {
-                Ok(reply) => reply,
+            let response = match runtime.block_on(transport::client::members(dialer, url)) {
+                Ok(response) => response,
                 Err(error) => {
                     reason = format!("{url}: {}", crate::types::error_chain(&error));
                     continue;
                 }
             };
-            if let Some(reason) = too_old(
-                reply.level,
+            if let Some(reason) = unsupported_feature_level(
+                response.feature_level,
                 holdfast_state::types::feature_level::max_supported(),
             ) {
                 return Err(StartError::Join(reason));
             }
             let urls = &config.initial_advertise_peer_urls;
-            match own_id(&reply.members, urls, is_first) {
+            match own_id(&response.members, urls, is_first) {
                 Ok(member_id) => {
-                    return Ok(Founding {
+                    return Ok(InitialCluster {
                         identity: Identity {
-                            cluster_id: reply.cluster_id,
+                            cluster_id: response.cluster_id,
                             member_id,
                         },
-                        members: reply.members,
+                        members: response.members,
                     });
                 }
                 Err(error) => reason = format!("{url} {error}"),
             }
         }
-        if began.elapsed() >= patience {
+        if started.elapsed() >= timeout {
             break;
         }
-        if began.elapsed() >= QUIET && !is_told {
+        if started.elapsed() >= JOIN_WARNING_DELAY && !has_warned {
             tracing::warn!(
                 reason,
-                seconds = patience.as_secs(),
-                "cannot join the cluster yet; trying again for a while"
+                seconds = timeout.as_secs(),
+                "cannot join the cluster yet; retrying"
             );
-            is_told = true;
+            has_warned = true;
         }
         std::thread::sleep(Duration::from_millis(200));
     }
     Err(StartError::Join(reason))
 }
 
-/// The id of the member with these peer addresses. If it was started before, it has data somewhere. So a member without
-/// data is a new one, and the asked member has not heard yet that the old one was removed and this one added.
+/// Returns the ID of the member with these peer URLs. A member that was started before has data. If this one has none,
+/// it is a replacement, and the queried member has not yet applied the removal and the addition.
 fn own_id(members: &[Member], urls: &[String], is_first: bool) -> Result<u64, String> {
     let own = members.iter().find(|member| {
         member.peer_urls.len() == urls.len()
@@ -139,37 +139,37 @@ fn own_id(members: &[Member], urls: &[String], is_first: bool) -> Result<u64, St
     });
     let Some(own) = own else {
         return Err(format!(
-            "knows no member with the peer addresses {}; add it first (etcdctl member add)",
+            "has no member with the peer URLs {}; add it first (etcdctl member add)",
             urls.join(",")
         ));
     };
     if is_first && !own.name.is_empty() {
         return Err(format!(
-            "says that member {:x} has these peer addresses and was started before, but the data folder here is empty. If \
-             its data is lost, remove it (etcdctl member remove), add it again, and start it again",
+            "reports that member {:x} has these peer URLs and was started before, but the local data directory is \
+             empty. If its data is lost, remove it (etcdctl member remove), add it again, and start it again",
             own.id
         ));
     }
     Ok(own.id)
 }
 
-/// How this node reaches the other members, and how they reach it.
+/// The outgoing and incoming peer transport.
 pub(super) struct Peers {
-    pub(super) beginning: Beginning,
-    pub(super) addresses: Arc<Addresses>,
-    pub(super) greeter: Arc<Greeter>,
+    pub(super) bootstrap_mode: BootstrapMode,
+    pub(super) addresses: Arc<PeerAddresses>,
+    pub(super) handshaker: Arc<Handshaker>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) inbound: Arc<Inbound>,
-    /// Answers peers on the runtime that it is called on.
+    /// Starts serving peers on the current runtime.
     pub(super) listen: Box<dyn FnOnce() -> io::Result<()> + Send>,
 }
 
-/// Connections that peers may have at once: a handful for each member, and room for those that break.
-const PEER_CONNECTIONS: usize = 1024;
+/// The peer connection limit: a few per member, plus headroom for broken connections.
+const MAX_PEER_CONNECTIONS: usize = 1024;
 
 pub(super) fn peers(
     config: &Config,
-    home: &Home,
+    storage: &MemberStorage,
     members: Vec<Member>,
     (sockets, tls): (Vec<Socket>, Option<Arc<Tls>>),
     metrics: &Arc<Metrics>,
@@ -178,29 +178,30 @@ pub(super) fn peers(
     let Identity {
         cluster_id,
         member_id,
-    } = home.identity;
-    let beginning = if config.is_joining {
-        Beginning::Join
+    } = storage.identity;
+    let bootstrap_mode = if config.is_joining {
+        BootstrapMode::Join
     } else if members.iter().any(|member| member.id == member_id) {
-        Beginning::New(members.iter().map(|member| member.id).collect())
+        BootstrapMode::New(members.iter().map(|member| member.id).collect())
     } else if ids::cluster_id(&[member_id]) == cluster_id {
-        // The settings have changed since the first start, when this member began alone.
-        Beginning::New([member_id].into())
+        // The configuration has changed since the first start, when this was a single-member cluster.
+        BootstrapMode::New([member_id].into())
     } else {
-        // This member is of a larger cluster, whose leader has not reached it yet. It must not found one under that id.
-        Beginning::Join
+        // This member belongs to a larger cluster whose leader has not reached it yet. It must not bootstrap one with
+        // that ID.
+        BootstrapMode::Join
     };
-    let addresses = Arc::new(Addresses::new(members));
-    let speaker = Speaker {
+    let addresses = Arc::new(PeerAddresses::new(members));
+    let client_config = PeerClientConfig {
         cluster_id,
         member_id,
-        patience: config.election_timeout,
+        timeout: config.election_timeout,
     };
     let inbound = Arc::<Inbound>::default();
     let dialer = Arc::new(Dialer::new(tls.clone()));
     let identities = config
         .checks_peer_names
-        .then(|| Identities::new(cluster_id, addresses.clone(), dialer.clone()));
+        .then(|| IdentityVerifier::new(cluster_id, addresses.clone(), dialer.clone()));
     let service = Arc::new(PeerService::new(
         (cluster_id, member_id),
         inbound.clone(),
@@ -208,35 +209,41 @@ pub(super) fn peers(
         identities,
         metrics.clone(),
     ));
-    let patience = config.election_timeout;
-    let memory = Memory::open(home.files.clone());
-    let memory = memory.map_err(|source| DataDirError::Io {
-        path: home.files.describe(peer_progress::FILE).into(),
+    let timeout = config.election_timeout;
+    let progress = PeerProgressStore::open(storage.files.clone());
+    let progress = progress.map_err(|source| DataDirError::Io {
+        path: storage.files.describe(peer_progress::FILE).into(),
         source,
     })?;
-    let starts = home.starts.clone();
-    let greeter = Greeter::new(member_id, starts, Arc::new(memory), &inbound);
-    let greeter = Arc::new(greeter);
+    let boot_ids = storage.boot_ids.clone();
+    let handshaker = Handshaker::new(member_id, boot_ids, Arc::new(progress), &inbound);
+    let handshaker = Arc::new(handshaker);
     let metrics = metrics.clone();
-    let transport = Grpc::new(speaker, addresses.clone(), greeter.clone(), metrics, dialer);
+    let transport = GrpcTransport::new(
+        client_config,
+        addresses.clone(),
+        handshaker.clone(),
+        metrics,
+        dialer,
+    );
     Ok(Peers {
-        beginning,
+        bootstrap_mode,
         transport: Arc::new(transport),
-        greeter,
+        handshaker,
         addresses,
         inbound,
         listen: Box::new(move || {
             let options = listener::Options {
-                max_connections: PEER_CONNECTIONS.min(files.connections),
-                max_unfinished: MAX_MESSAGE,
-                keepalive_interval: Some(patience),
-                keepalive_timeout: patience,
+                max_connections: MAX_PEER_CONNECTIONS.min(files.connections),
+                max_partial_body_bytes: MAX_MESSAGE_BYTES,
+                keepalive_interval: Some(timeout),
+                keepalive_timeout: timeout,
                 endpoint: "peer",
                 ..listener::Options::default()
             };
-            let here = [Handle::current()];
-            let listeners = Listeners::start(sockets, tls, service, &here, options)?;
-            // They end with the runtime.
+            let shards = [Handle::current()];
+            let listeners = Listeners::start(sockets, tls, service, &shards, options)?;
+            // The listeners are dropped with the runtime.
             tokio::spawn(async move {
                 let _listeners = listeners;
                 std::future::pending::<()>().await;
@@ -246,45 +253,46 @@ pub(super) fn peers(
     })
 }
 
-/// Enters this member into the table of members. Waits for the first try, so that the first clients find the entry; if
-/// that try fails, others follow while the node serves.
+/// Publishes this member to the member table. Waits for the first attempt, so that the first clients see the entry. If
+/// that attempt fails, retries continue in the background.
 pub(super) fn publish(
     node: &Node,
-    founders: Vec<Member>,
+    initial_members: Vec<Member>,
     own: &Member,
     timeout: Duration,
     runtime: &Handle,
 ) {
     let (first, tried) = std::sync::mpsc::channel();
     let (node, own) = (node.clone(), own.clone());
-    // The settings may have changed since the first start. Then the founders are known only if this member began alone.
-    let is_founder = founders.iter().any(|founder| founder.id == own.id);
-    let began_alone = ids::cluster_id(&[own.id]) == node.header(0).cluster_id;
-    let founders = match (is_founder, began_alone) {
-        (true, _) => founders,
+    // The configuration may have changed since the first start. Then the initial members are known only if this member
+    // started alone.
+    let is_initial_member = initial_members.iter().any(|member| member.id == own.id);
+    let started_alone = ids::cluster_id(&[own.id]) == node.header(0).cluster_id;
+    let initial_members = match (is_initial_member, started_alone) {
+        (true, _) => initial_members,
         (false, true) => vec![own.clone()],
         (false, false) => Vec::new(),
     };
     runtime.spawn(async move {
         loop {
-            let call = Call::new(timeout);
-            let published = publish::publish(&node, &call, founders.clone(), own.clone()).await;
-            // Nobody waits for the later tries.
+            let call = RequestContext::new(timeout);
+            let published = publish::publish(&node, &call, initial_members.clone(), own.clone()).await;
+            // Only the first attempt has a receiver.
             let _ = first.send(());
             match published {
-                Ok(()) | Err(CallError::Stopped) => return,
-                Err(error @ CallError::Refused(_)) => {
-                    tracing::warn!(%error, "the other members do not know this one any more");
+                Ok(()) | Err(NodeError::Stopped) => return,
+                Err(error @ NodeError::Rejected(_)) => {
+                    tracing::warn!(%error, "this member has been removed from the cluster");
                     return;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot publish the name and addresses of this member; will retry");
                 }
             }
-            tokio::time::sleep(PUBLISH_AGAIN).await;
+            tokio::time::sleep(PUBLISH_RETRY_INTERVAL).await;
         }
     });
-    // An error means that the runtime is gone, and with it everything that would serve.
+    // An error means that the runtime has shut down.
     let _ = tried.recv();
 }
 
@@ -293,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_was_started_before_cannot_start_with_an_empty_folder() {
+    fn a_previously_started_member_cannot_join_with_an_empty_data_directory() {
         let member = |id, name: &str, url: &str| Member {
             id,
             name: name.to_owned(),
@@ -314,7 +322,7 @@ mod tests {
         assert_eq!(
             own_id(&old, &urls, false),
             Ok(7),
-            "its own data says who it is"
+            "its own data determines its identity"
         );
         let error = own_id(&old[..1], &urls, true).unwrap_err();
         assert!(error.contains("add it first"), "{error}");

@@ -59,9 +59,9 @@ pub struct Config {
     /// How much history automatic compaction retains. `None` disables it.
     pub auto_compaction: Option<Retention>,
     /// The interval between corruption checks. `None` disables them.
-    pub compare_every: Option<Duration>,
-    /// The pace at which compacted revisions are deleted from disk.
-    pub sweep: gc::Options,
+    pub corruption_check_interval: Option<Duration>,
+    /// The rate at which compacted revisions are deleted from disk.
+    pub gc: gc::Options,
     /// The interval between watch progress notifications.
     pub watch_progress_interval: Duration,
     /// How memory is divided among the caches and buffers.
@@ -69,7 +69,7 @@ pub struct Config {
     /// The read rate of the background scrub in bytes per second. Zero disables it.
     pub scrub_rate: u64,
     /// Whether the write-ahead log bypasses the page cache.
-    pub has_direct_log: bool,
+    pub wal_direct_io: bool,
 }
 
 impl Default for Config {
@@ -98,12 +98,12 @@ impl Default for Config {
             max_txn_ops: 128,
             quota_backend_bytes: 2 << 30,
             auto_compaction: None,
-            compare_every: Some(Duration::from_secs(3600)),
-            sweep: gc::Options::default(),
+            corruption_check_interval: Some(Duration::from_secs(3600)),
+            gc: gc::Options::default(),
             watch_progress_interval: watch::Options::default().progress_interval,
             memory: MemoryBudget::split(512 << 20).expect("the default is above the minimum"),
             scrub_rate: 4 << 20,
-            has_direct_log: true,
+            wal_direct_io: true,
         }
     }
 }
@@ -121,7 +121,8 @@ impl Config {
         i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
     }
 
-    /// The members that a new cluster begins with: names and addresses. Fails if the settings do not fit this member.
+    /// Returns the names and peer URLs of the initial members. Fails if they are inconsistent with this member's
+    /// settings.
     pub fn initial_members(&self) -> Result<Vec<(String, Vec<String>)>, StartError> {
         if self.initial_cluster.is_empty() {
             let own = self.initial_advertise_peer_urls.clone();
@@ -135,7 +136,7 @@ impl Config {
                 .find(|(_, taken)| *taken == url)
             {
                 return Err(StartError::Config(format!(
-                    "--initial-cluster has {taken} twice; every member needs addresses of its own"
+                    "--initial-cluster has {taken} twice; every member needs its own peer URLs"
                 )));
             }
             match members.iter_mut().find(|(known, _)| known == name) {
@@ -164,30 +165,30 @@ impl Config {
     }
 }
 
-/// The memory budget and its parts. The index of keys is in `values`.
+/// The division of the memory budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryBudget {
-    /// The index of keys, and values in the room that it leaves.
+    /// The key index, and cached values in the remainder.
     pub values: u64,
     /// Recent change sets, for watchers.
     pub ring: u64,
     /// RocksDB's write buffers.
     pub memtables: u64,
-    /// RocksDB's blocks.
+    /// RocksDB's block cache.
     pub block_cache: u64,
-    /// The log's recent entries.
+    /// Recent WAL entries.
     pub log_tail: u64,
-    /// Connections, running answers, and what the allocator holds in reserve.
+    /// Connections, responses in progress, and allocator overhead.
     pub rest: u64,
 }
 
 impl MemoryBudget {
-    /// All parts together.
+    /// Returns the sum of all parts.
     pub fn total(&self) -> u64 {
         self.values + self.ring + self.memtables + self.block_cache + self.log_tail + self.rest
     }
 
-    /// Splits a total; `None` if it is too small to be split.
+    /// Divides `total`. Returns `None` if it is too small.
     pub fn split(total: u64) -> Option<Self> {
         const MIB: u64 = 1 << 20;
         if total < 64 * MIB {

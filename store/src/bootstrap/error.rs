@@ -14,30 +14,30 @@ pub enum StartError {
     /// The configuration is inconsistent.
     #[error("{0}")]
     Config(String),
-    /// The data folder cannot be used.
+    /// The data directory cannot be used.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The log cannot be used.
+    /// The WAL cannot be opened.
     #[error("cannot open the raft log")]
     Log(#[from] WalError),
-    /// The database cannot be used.
-    #[error("cannot open the database in {folder}")]
+    /// The database cannot be opened.
+    #[error("cannot open the database in {dir}")]
     Store {
-        /// Its folder.
-        folder: String,
-        /// What is wrong.
+        /// The database directory.
+        dir: String,
+        /// The cause.
         source: StoreError,
     },
-    /// The certificates for clients or peers cannot be read or made.
-    #[error("cannot use the certificates that the flags name")]
+    /// The client or peer certificates cannot be loaded or generated.
+    #[error("cannot use the configured certificates")]
     Tls(#[source] io::Error),
-    /// Consensus did not start.
+    /// Raft failed to start.
     #[error(transparent)]
     Raft(#[from] raft::StartError),
-    /// No member of the cluster to join knows this one.
+    /// The member could not join the existing cluster.
     #[error("cannot join the cluster: {0}")]
     Join(String),
-    /// The other members could not reach this one.
+    /// The member has peers but no peer port.
     #[error(
         "this member belongs to a cluster of several members, but has no peer port; start it with --listen-peer-urls"
     )]
@@ -47,11 +47,11 @@ pub enum StartError {
     Listen {
         /// The address.
         url: String,
-        /// What the system says.
+        /// The OS error.
         source: io::Error,
     },
-    /// The system refused a thread, a socket or the like.
-    #[error("the system refused something that the node needs")]
+    /// The OS failed to provide a resource, such as a thread or a socket.
+    #[error("cannot acquire a system resource")]
     System(#[from] io::Error),
 }
 

@@ -1,4 +1,4 @@
-//! The figures of a running node, read from where they are kept at each scrape.
+//! The metrics that are read from a running node at scrape time.
 
 use std::sync::atomic::Ordering;
 
@@ -11,8 +11,8 @@ use super::Config;
 use crate::metrics::{self, Metrics};
 use crate::raft::node::Node;
 
-/// Makes each scrape read the figures that other parts of the node keep.
-pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Wal, config: &Config) {
+/// Registers the callback that updates these metrics on each scrape.
+pub(super) fn register(metrics: &Metrics, node: &Node, log: Wal, config: &Config) {
     let memory = config.memory;
     let budget = [
         ("index+values", memory.values),
@@ -41,8 +41,8 @@ pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Wal, config: &Co
         metrics::set(&metrics.keys, view.index.len() as u64);
         metrics.current_revision.set(view.revision);
         metrics.compact_revision.set(view.compact_revision);
-        metrics.compaction_horizon.set(node.sweeps().horizon());
-        metrics.compaction_swept.set(node.sweeps().swept());
+        metrics.compaction_horizon.set(node.gc().horizon());
+        metrics.compaction_collected.set(node.gc().collected());
         for (part, bytes) in [("values", view.cached_bytes), ("index", view.index_bytes)] {
             metrics::set(&metrics.memory.with_label_values(&[part]), bytes as u64);
         }
@@ -61,16 +61,16 @@ pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Wal, config: &Co
         metrics::advance(&metrics.txns, written.txns + read.txns);
 
         let engine = node.engine();
-        let admission = node.admission();
-        metrics::set(&metrics.db_size, admission.quota.size());
-        metrics::set(&metrics.db_size_in_use, admission.quota.size_in_use());
-        for finding in admission.space.findings() {
+        let write_gate = node.write_gate();
+        metrics::set(&metrics.db_size, write_gate.quota.size());
+        metrics::set(&metrics.db_size_in_use, write_gate.quota.size_in_use());
+        for volume in write_gate.space.statuses() {
             let (free, needed) = (&metrics.disk_free, &metrics.disk_needed);
-            metrics::set(&free.with_label_values(&[finding.name]), finding.free);
-            metrics::set(&needed.with_label_values(&[finding.name]), finding.needed);
+            metrics::set(&free.with_label_values(&[volume.name]), volume.free);
+            metrics::set(&needed.with_label_values(&[volume.name]), volume.needed);
         }
-        show_alarms(&metrics.alarms, &view.alarms, status.member_id);
-        for (name, figure) in engine.gauges() {
+        set_alarms(&metrics.alarms, &view.alarms, status.member_id);
+        for (name, value) in engine.gauges() {
             let part = match name {
                 "memtable_bytes" => Some("memtables"),
                 "block_cache_bytes" => Some("block_cache"),
@@ -81,7 +81,7 @@ pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Wal, config: &Co
                 Some(part) => metrics.memory.with_label_values(&[part]),
                 None => metrics.engine.with_label_values(&[name]),
             };
-            metrics::set(&gauge, figure);
+            metrics::set(&gauge, value);
         }
 
         let watches = node.hub().stats();
@@ -109,8 +109,8 @@ pub(super) fn keep_current(metrics: &Metrics, node: &Node, log: Wal, config: &Co
     });
 }
 
-/// 1 for each alarm that is on, 0 for those that this member might raise.
-fn show_alarms(gauges: &IntGaugeVec, alarms: &Alarms, member_id: u64) {
+/// Sets 1 for each active alarm, and 0 for the inactive alarms of this member.
+fn set_alarms(gauges: &IntGaugeVec, alarms: &Alarms, member_id: u64) {
     gauges.reset();
     let gauge =
         |member: u64, kind: &str| gauges.with_label_values(&[format!("{member:x}").as_str(), kind]);

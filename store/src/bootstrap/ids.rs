@@ -1,18 +1,18 @@
-//! Member and cluster ids, computed as etcd computes them: tools and people compare them.
+//! Member and cluster IDs, computed as in etcd, because tools and operators compare them.
 
 use sha1::{Digest, Sha1};
 
-/// The id of a member that was there when its cluster was made.
+/// Returns the ID of an initial member.
 pub fn bootstrap_member_id(peer_urls: &[String], token: &str) -> u64 {
     member_id(peer_urls, token, None)
 }
 
-/// The id of a member that was added later, at a time in seconds since 1970. A member that comes back gets a new id.
+/// Returns the ID of a member added at the given Unix time. A member that is added again gets a new ID.
 pub fn added_member_id(peer_urls: &[String], token: &str, unix_seconds: i64) -> u64 {
     member_id(peer_urls, token, Some(unix_seconds))
 }
 
-/// The id of a cluster, from the members it was made of.
+/// Returns the ID of a cluster with these initial members.
 pub fn cluster_id(members: &[u64]) -> u64 {
     let mut members = members.to_vec();
     members.sort_unstable();
@@ -20,48 +20,47 @@ pub fn cluster_id(members: &[u64]) -> u64 {
     members
         .iter()
         .for_each(|member| hash.update(member.to_be_bytes()));
-    head(hash)
+    truncate(hash)
 }
 
-/// The id of the new cluster that a recovery founds with the data of a member of the `former` one, at a time in
-/// nanoseconds since 1970. Because of the time, a copy of the folder that is recovered, too, gets a third cluster.
-pub fn recovered_cluster_id(former: u64, member: u64, unix_nanos: u128) -> u64 {
+/// Returns the ID of the cluster that a recovery creates from a member of `previous`. The timestamp ensures that
+/// recovering a copy of the same data directory yields a different cluster.
+pub fn recovered_cluster_id(previous: u64, member: u64, unix_nanos: u128) -> u64 {
     let mut hash = Sha1::new();
     hash.update(b"recovered");
-    hash.update(former.to_be_bytes());
+    hash.update(previous.to_be_bytes());
     hash.update(member.to_be_bytes());
     hash.update(unix_nanos.to_be_bytes());
-    // Zero is not a valid id.
-    head(hash).max(1)
+    // Zero is not a valid ID.
+    truncate(hash).max(1)
 }
 
-/// The id of a cluster that begins with a snapshot. With several members, the digest of the file, the number by which
-/// its revision is raised and whether rights are enforced are part of the id: members of one cluster must begin with the
-/// same data. Otherwise, a member of the former cluster that comes back with its old folder would be taken for a member
-/// of this one, if addresses and token are the same.
+/// Returns the ID of a cluster that is restored from a snapshot. With several members, the ID depends on the snapshot's
+/// digest, the revision bump and the auth setting, because all members must start with the same data. Otherwise, a
+/// member of the old cluster that returns with its data directory, URLs and token would be accepted into this one.
 pub fn restored_cluster_id(
     members: &[u64],
     digest: &[u8],
     raised_by: i64,
-    enforces_rights: bool,
+    is_auth_enabled: bool,
 ) -> u64 {
-    let founded = cluster_id(members);
+    let base_id = cluster_id(members);
     if members.len() < 2 {
-        return founded;
+        return base_id;
     }
     let mut hash = Sha1::new();
     hash.update(b"restored");
-    hash.update(founded.to_be_bytes());
+    hash.update(base_id.to_be_bytes());
     hash.update(digest);
-    // Without these, the id is that of older versions: they may restore other members of the cluster.
+    // Without these inputs, the ID matches that of older versions, which may be restoring other members.
     if raised_by > 0 {
         hash.update(raised_by.to_be_bytes());
     }
-    // Older versions restored such a file, too, but with rights off. Such members would judge the same writes differently.
-    if enforces_rights {
+    // Older versions restored such a file with auth disabled, and those members would authorize writes differently.
+    if is_auth_enabled {
         hash.update(b"rights");
     }
-    head(hash).max(1)
+    truncate(hash).max(1)
 }
 
 fn member_id(peer_urls: &[String], token: &str, unix_seconds: Option<i64>) -> u64 {
@@ -73,11 +72,11 @@ fn member_id(peer_urls: &[String], token: &str, unix_seconds: Option<i64>) -> u6
     if let Some(seconds) = unix_seconds {
         hash.update(seconds.to_string().as_bytes());
     }
-    head(hash)
+    truncate(hash)
 }
 
-/// The first eight bytes of a digest.
-fn head(hash: Sha1) -> u64 {
+/// Returns the first eight bytes of the digest.
+fn truncate(hash: Sha1) -> u64 {
     let digest = hash.finalize();
     digest
         .iter()

@@ -8,7 +8,7 @@ mod config;
 mod error;
 mod gauges;
 pub mod ids;
-pub mod publish;
+pub(crate) mod publish;
 mod storage;
 
 use std::path::{Path, PathBuf};
@@ -26,23 +26,23 @@ use holdfast_state::wal::{Wal, WalOptions};
 use holdfast_state::{StateEngine, StateMachine, StoreError};
 
 use self::cluster::Peers;
-pub use self::cluster::{Founding, bootstrap};
+pub(crate) use self::cluster::{InitialCluster, bootstrap};
 pub use self::config::{Config, MemoryBudget};
 pub use self::error::StartError;
-use self::storage::Home;
+use self::storage::MemberStorage;
 use crate::metrics::Metrics;
 use crate::raft::node::Node;
 use crate::raft::{self, RaftThread};
 use crate::runtime::rlimit::OpenFiles;
-use crate::runtime::{Clock, Exec, SystemClock, Threads};
+use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::storage::data_dir::Identity;
 use crate::storage::databases::Databases;
 use crate::storage::disk_monitor::{self, DiskSpace};
-use crate::storage::fsync_latency::SyncPace;
-use crate::storage::instrumented::{self, AnyOpen, Closed, TimedEngine};
+use crate::storage::fsync_latency::FsyncLatency;
+use crate::storage::instrumented::{self, Closed, OpenEnginesGuard, TimedEngine};
 use crate::storage::quota::Quota;
 use crate::storage::scrub::{self, Scrub};
-use crate::storage::write_gate::Admission;
+use crate::storage::write_gate::WriteGate;
 use crate::watch;
 
 /// How long shutdown waits for the last reader of the database. All data is on disk by then.
@@ -56,7 +56,7 @@ pub struct PreparedMember {
     peer_sockets: Vec<Socket>,
     peer_tls: Option<Arc<Tls>>,
     initial_members: Vec<Member>,
-    home: Home,
+    storage: MemberStorage,
 }
 
 impl PreparedMember {
@@ -72,19 +72,19 @@ impl PreparedMember {
             .transpose()
             .map_err(StartError::Tls)?;
         let dialer = Dialer::new(peer_tls.clone());
-        let mut founding = None;
-        let home = Home::open(&config, || {
+        let mut initial_cluster = None;
+        let storage = MemberStorage::open(&config, || {
             let found = if config.is_joining {
-                cluster::join(&config, &dialer, true, cluster::JOIN_PATIENCE)?
+                cluster::join(&config, &dialer, true, cluster::JOIN_TIMEOUT)?
             } else {
                 bootstrap(&config)?
             };
             let identity = found.identity;
-            founding = Some(found);
+            initial_cluster = Some(found);
             Ok(identity)
         })?;
         // A member that has data may not have applied the member table yet.
-        let founding = founding.or_else(|| {
+        let initial_cluster = initial_cluster.or_else(|| {
             let found = if config.is_joining {
                 // The other members may be waiting for this one, so query them only once.
                 cluster::join(&config, &dialer, false, Duration::ZERO)
@@ -99,8 +99,9 @@ impl PreparedMember {
             files,
             peer_sockets,
             peer_tls,
-            initial_members: founding.map_or_else(Vec::new, |founding| founding.members),
-            home,
+            initial_members: initial_cluster
+                .map_or_else(Vec::new, |initial_cluster| initial_cluster.members),
+            storage,
         })
     }
 
@@ -114,22 +115,22 @@ impl PreparedMember {
             peer_sockets,
             peer_tls,
             initial_members,
-            home,
+            storage,
         } = self;
-        let member_id = home.identity.member_id;
+        let member_id = storage.identity.member_id;
         let metrics = Arc::new(Metrics::new());
         metrics.set_member(member_id);
         metrics.quota_bytes.set(config.quota_backend_bytes);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-        let exec: Arc<dyn Exec> = Arc::new(Threads::default());
-        let admission = Arc::new(Admission {
+        let exec: Arc<dyn WorkerExecutor> = Arc::new(ThreadExecutor::default());
+        let write_gate = Arc::new(WriteGate {
             quota: Quota::new(config.quota_backend_bytes),
             space: Arc::default(),
-            pace: SyncPace::new(config.election_timeout),
+            fsync_latency: FsyncLatency::new(config.election_timeout),
         });
         let peers = cluster::peers(
             &config,
-            &home,
+            &storage,
             initial_members.clone(),
             (peer_sockets, peer_tls.clone()),
             &metrics,
@@ -137,14 +138,14 @@ impl PreparedMember {
         )?;
         let services = Services {
             metrics: metrics.clone(),
-            admission: admission.clone(),
+            write_gate: write_gate.clone(),
             clock: clock.clone(),
             exec: exec.clone(),
         };
         let (node, raft_thread, log, closed) =
-            start_node(&config, files, &home, peers, services, cancelled)?;
+            start_node(&config, files, &storage, peers, services, cancelled)?;
         let runtime = raft_thread.runtime().clone();
-        let watched = watched_disks(&config, &home, &node, admission.clone(), &log);
+        let targets = monitor_targets(&config, &storage, &node, write_gate.clone(), &log);
         let mut member = RunningMember {
             handle: MemberHandle {
                 node: node.clone(),
@@ -161,20 +162,20 @@ impl PreparedMember {
             raft_thread: Some(raft_thread),
             disk_monitor: None,
             scrub: None,
-            _lock: DirectoryLock(Some((closed, home))),
+            _lock: DirectoryLock(Some((closed, storage))),
         };
         // Declared after `member`, so that an early return releases the database before `member` waits for that.
         let (node, log, metrics) = (node, log, metrics);
         member.disk_monitor = Some(disk_monitor::Monitor::start(
-            admission.space.clone(),
-            watched,
+            write_gate.space.clone(),
+            targets,
         )?);
         let MemberHandle { config, own, .. } = &member.handle;
-        gauges::keep_current(&metrics, &node, log.clone(), config);
+        gauges::register(&metrics, &node, log.clone(), config);
         if config.scrub_rate > 0 {
             let owner = node.clone();
-            let on_corruption = Box::new(move |reason| owner.stop_for(reason));
-            let (scrub, closer) = Scrub::new(
+            let on_corruption = Box::new(move |reason| owner.stop_with_error(reason));
+            let (scrub, handle) = Scrub::new(
                 node.engine().clone(),
                 log,
                 metrics,
@@ -183,7 +184,7 @@ impl PreparedMember {
                 on_corruption,
             );
             exec.start("scrub", Box::new(scrub));
-            member.scrub = Some(closer);
+            member.scrub = Some(handle);
         }
         let status = node.status();
         tracing::info!(
@@ -191,7 +192,7 @@ impl PreparedMember {
             applied_index = status.applied_index,
             term = status.term,
             revision = node.reader().view().revision,
-            "recovered everything that was committed"
+            "recovered all committed entries"
         );
         cluster::publish(
             &node,
@@ -243,7 +244,7 @@ pub struct RunningMember {
     peer_tls: Option<Arc<Tls>>,
     raft_thread: Option<RaftThread>,
     disk_monitor: Option<disk_monitor::Monitor>,
-    scrub: Option<scrub::Closer>,
+    scrub: Option<scrub::ScrubHandle>,
     /// The last field, so that it is dropped after `handle`.
     _lock: DirectoryLock,
 }
@@ -274,7 +275,7 @@ impl RunningMember {
         }
         raft_thread.shutdown(node);
         // The metrics callbacks hold the node, and the node holds the metrics: break the cycle.
-        node.metrics().refresh_no_more();
+        node.metrics().clear_refreshers();
     }
 }
 
@@ -285,11 +286,11 @@ impl Drop for RunningMember {
 }
 
 /// Keeps the data directory locked until the database is closed.
-struct DirectoryLock(Option<(Closed, Home)>);
+struct DirectoryLock(Option<(Closed, MemberStorage)>);
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        let Some((closed, home)) = self.0.take() else {
+        let Some((closed, storage)) = self.0.take() else {
             return;
         };
         let (unlocked, wait) = std::sync::mpsc::channel::<()>();
@@ -298,7 +299,7 @@ impl Drop for DirectoryLock {
             .name("close".to_owned())
             .spawn(move || {
                 let _ = closed.blocking_recv();
-                drop(home);
+                drop(storage);
                 drop(unlocked);
             });
         if spawned.is_err()
@@ -313,14 +314,14 @@ fn millis(since: Instant) -> u64 {
     u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Binds addresses. As in etcd, one that is there with both schemes takes connections with and without TLS.
+/// Binds the URLs. As in etcd, an address that is listed with both schemes accepts both TLS and plaintext.
 pub fn bind(urls: &[ListenUrl]) -> Result<Vec<Socket>, StartError> {
     let mut bound: Vec<(&ListenUrl, Socket)> = Vec::new();
     for url in urls {
         let is_same =
             |other: &ListenUrl| (other.address(), other.path()) == (url.address(), url.path());
-        let place = match bound.iter().position(|(other, _)| is_same(other)) {
-            Some(place) => place,
+        let index = match bound.iter().position(|(other, _)| is_same(other)) {
+            Some(index) => index,
             None => {
                 let socket = Socket::bind(url.address(), url.path());
                 let socket = socket.map_err(|source| StartError::Listen {
@@ -331,7 +332,7 @@ pub fn bind(urls: &[ListenUrl]) -> Result<Vec<Socket>, StartError> {
                 bound.len() - 1
             }
         };
-        bound[place].1.admit(url.is_secure());
+        bound[index].1.allow_scheme(url.is_secure());
     }
     Ok(bound.into_iter().map(|(_, socket)| socket).collect())
 }
@@ -339,75 +340,75 @@ pub fn bind(urls: &[ListenUrl]) -> Result<Vec<Socket>, StartError> {
 /// What a node shares with the rest of the process.
 struct Services {
     metrics: Arc<Metrics>,
-    admission: Arc<Admission>,
+    write_gate: Arc<WriteGate>,
     clock: Arc<dyn Clock>,
-    exec: Arc<dyn Exec>,
+    exec: Arc<dyn WorkerExecutor>,
 }
 
 fn start_node(
     config: &Config,
     files: OpenFiles,
-    home: &Home,
+    storage: &MemberStorage,
     peers: Peers,
     services: Services,
     cancelled: Arc<AtomicBool>,
 ) -> Result<(Node, RaftThread, Wal, Closed), StartError> {
     let Services {
         metrics,
-        admission,
+        write_gate,
         clock,
         exec,
     } = services;
-    let (metrics, admission) = (&metrics, &admission);
+    let (metrics, write_gate) = (&metrics, &write_gate);
     let Identity {
         cluster_id,
         member_id,
-    } = home.identity;
+    } = storage.identity;
     let memory = &config.memory;
     let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
 
-    let began = Instant::now();
+    let started = Instant::now();
     let store_error = |source| StartError::Store {
-        folder: home.folder.as_ref().map_or_else(
+        dir: storage.dir.as_ref().map_or_else(
             || "memory".to_owned(),
-            |folder| folder.database().display().to_string(),
+            |dir| dir.database().display().to_string(),
         ),
         source,
     };
     let (databases, engine, closed) =
-        open_databases(home, config, files, metrics, &admission.space).map_err(store_error)?;
+        open_databases(storage, config, files, metrics, &write_gate.space).map_err(store_error)?;
     let options = holdfast_state::Options {
         value_budget_bytes: bytes(memory.values),
     };
     let mut machine = StateMachine::open(engine, options).map_err(store_error)?;
-    machine.respond_only_to(member_id, home.boot);
+    machine.respond_only_to(member_id, storage.boot);
     let members = machine.reader().view().members.clone();
     if config.listen_peer_urls.is_empty() && members.iter().any(|member| member.id != member_id) {
         return Err(StartError::NoPeerPort);
     }
     tracing::info!(
-        took_ms = millis(began),
+        took_ms = millis(started),
         keys = machine.reader().view().index.len(),
         applied_index = machine.applied().map_or(0, |id| id.index),
         cluster_level = machine.feature_level(),
         "opened the database"
     );
 
-    let began = Instant::now();
-    let folder = instrumented::timed_log(
-        home.log.clone(),
+    let started = Instant::now();
+    let dir = instrumented::timed_wal(
+        storage.log.clone(),
         metrics.clone(),
-        admission.clone(),
+        write_gate.clone(),
         clock.clone(),
     );
     let log_options = WalOptions {
-        segment_bytes: home.log_bytes,
+        segment_bytes: storage.log_bytes,
         tail_bytes: bytes(memory.log_tail),
-        ..WalOptions::new(home.log_cluster_id, member_id)
+        ..WalOptions::new(storage.log_cluster_id, member_id)
     };
-    let (log, log_worker, recovered) = Wal::open(folder, log_options)?;
-    if let Some(folder) = &home.folder {
-        folder.note_log()?;
+    let (log, log_worker, recovered) = Wal::open(dir, log_options)?;
+    if let Some(dir) = &storage.dir {
+        dir.mark_wal_created()?;
     }
     if let Some(cut) = recovered.torn_tail {
         tracing::warn!(
@@ -415,11 +416,11 @@ fn start_node(
             offset = cut.offset,
             bytes = cut.bytes,
             what = cut.reason,
-            "cut the end of the log that a crash left unfinished; nothing in it was ever acknowledged"
+            "truncated a torn write at the end of the WAL; it was never acknowledged"
         );
     }
     tracing::info!(
-        took_ms = millis(began),
+        took_ms = millis(started),
         last_index = recovered.last.map_or(0, |id| id.index),
         "opened the raft log"
     );
@@ -431,27 +432,27 @@ fn start_node(
         progress_interval: config.watch_progress_interval,
         ..watch::Options::default()
     };
-    let speaker = watch::Identity {
+    let identity = watch::Identity {
         cluster_id,
         member_id,
         term: term.clone(),
     };
     let (hub, hub_worker, catch_up) =
-        watch::Hub::new(machine.reader(), speaker, options, clock.clone());
+        watch::Hub::new(machine.reader(), identity, options, clock.clone());
     exec.start("hub", Box::new(hub_worker));
     exec.start("catch-up", Box::new(catch_up));
 
     let options = raft::NodeOptions {
         cluster_id,
         member_id,
-        boot: home.boot,
-        beginning: peers.beginning,
+        boot_count: storage.boot,
+        bootstrap_mode: peers.bootstrap_mode,
         transport: peers.transport,
         inbound: peers.inbound,
-        greeter: peers.greeter,
-        on_quarantine: home.quarantine(),
+        handshaker: peers.handshaker,
+        on_quarantine: storage.quarantine(),
         on_members: Box::new(move |members| {
-            // The table of an old cluster is empty: then the members that were given at the start count.
+            // The table of an old cluster is empty, in which case the configured initial members apply.
             if !members.is_empty() {
                 peers.addresses.set(members.list(), members.removed());
             }
@@ -459,18 +460,18 @@ fn start_node(
         term,
         election_timeout: config.election_timeout,
         heartbeat: config.heartbeat_interval,
-        flush_log_bytes: home.log_bytes,
-        keep_log_bytes: home.log_bytes,
-        sweep: config.sweep,
+        flush_log_bytes: storage.log_bytes,
+        keep_log_bytes: storage.log_bytes,
+        gc: config.gc,
         auto_compaction: config.auto_compaction,
-        compare_every: config.compare_every,
+        corruption_check_interval: config.corruption_check_interval,
         machine,
         log: log.clone(),
         log_worker,
         hub,
         databases: Arc::new(databases),
         metrics: metrics.clone(),
-        admission: admission.clone(),
+        write_gate: write_gate.clone(),
         exec,
         clock,
     };
@@ -479,29 +480,29 @@ fn start_node(
 }
 
 /// Describes what the disk monitor checks: free space and the size of the database.
-fn watched_disks(
+fn monitor_targets(
     config: &Config,
-    home: &Home,
+    storage: &MemberStorage,
     node: &Node,
-    admission: Arc<Admission>,
+    write_gate: Arc<WriteGate>,
     log: &Wal,
-) -> disk_monitor::Watched {
+) -> disk_monitor::MonitorTargets {
     let engine = node.engine().clone();
-    let folders = home.folder.as_ref();
-    disk_monitor::Watched {
-        folders: folders.map(|folder| (folder.member().to_owned(), folder.wal().to_owned())),
+    let dirs = storage.dir.as_ref();
+    disk_monitor::MonitorTargets {
+        dirs: dirs.map(|dir| (dir.member().to_owned(), dir.wal().to_owned())),
         log: log.clone(),
-        needs: disk_monitor::Needs {
-            segment: home.log_bytes,
+        requirements: disk_monitor::SpaceRequirements {
+            segment: storage.log_bytes,
             memtables: config.memory.memtables,
         },
-        also: Box::new(move || admission.quota.look(&*engine)),
+        on_poll: Box::new(move || write_gate.quota.refresh(&*engine)),
     }
 }
 
-/// The node's databases, the current one, and what tells when every database that was ever opened is closed.
+/// Returns the node's databases, the current engine, and a receiver that resolves when all engines are closed.
 fn open_databases(
-    home: &Home,
+    storage: &MemberStorage,
     config: &Config,
     files: OpenFiles,
     metrics: &Arc<Metrics>,
@@ -515,23 +516,23 @@ fn open_databases(
         ..RocksOptions::default()
     };
     let (metrics, space) = (metrics.clone(), space.clone());
-    let (any, closed) = AnyOpen::new();
-    let Some(data_dir) = &home.folder else {
+    let (any, closed) = OpenEnginesGuard::new();
+    let Some(data_dir) = &storage.dir else {
         let (engine, _) = TimedEngine::new(MemoryEngine::new(), metrics, space, any);
         let engine: Arc<dyn StateEngine> = Arc::new(engine);
         return Ok((Databases::default(), engine, closed));
     };
-    let open = move |folder: &Path| {
-        let engine = RocksEngine::open(folder, &options)?;
+    let open = move |dir: &Path| {
+        let engine = RocksEngine::open(dir, &options)?;
         let (engine, closed) =
             TimedEngine::new(engine, metrics.clone(), space.clone(), any.clone());
         Ok((Arc::new(engine) as Arc<dyn StateEngine>, closed))
     };
     let (databases, engine) = Databases::open(
-        data_dir.place().clone(),
+        data_dir.db_dirs().clone(),
         data_dir.database(),
-        // With less than this, writes would be refused.
-        2 * (home.log_bytes + config.memory.memtables),
+        // With less free space, writes would be rejected.
+        2 * (storage.log_bytes + config.memory.memtables),
         Box::new(open),
     )?;
     Ok((databases, engine, closed))

@@ -1,45 +1,44 @@
-//! Where a member keeps its data: in a folder, or in memory until it stops.
+//! The storage of a member: a data directory, or memory.
 
-use std::path::Path;
-use holdfast_state::StoreError;
-use holdfast_state::engine::rocks::RocksEngine;
-use holdfast_state::types::feature_level;
-use crate::storage::data_dir;
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
+use holdfast_state::StoreError;
+use holdfast_state::engine::rocks::RocksEngine;
 use holdfast_state::fs::{MemoryFs, RealFs, WalFs};
+use holdfast_state::types::feature_level;
 
 use super::{Config, StartError};
-use crate::storage::data_dir::{DataDir, Identity, Starts};
-use crate::storage::disk_monitor;
+use crate::storage::data_dir::{BootIds, DataDir, Identity};
+use crate::storage::{data_dir, disk_monitor};
 
-/// See [`Home::log_bytes`].
-const LOG_ON_DISK: u64 = 64 << 20;
-const LOG_IN_MEMORY: u64 = 256 << 10;
+/// See [`MemberStorage::log_bytes`].
+const DISK_SEGMENT_BYTES: u64 = 64 << 20;
+const MEMORY_SEGMENT_BYTES: u64 = 256 << 10;
 
-/// What is known of a member when it starts, and where it keeps more.
-pub(super) struct Home {
+/// The identity and storage of a member at startup.
+pub(super) struct MemberStorage {
     pub(super) identity: Identity,
-    /// The cluster id in the log's segments.
+    /// The cluster ID in the WAL segments.
     pub(super) log_cluster_id: u64,
-    /// How often it was started, this time included.
+    /// The boot counter, including this start.
     pub(super) boot: u64,
-    pub(super) starts: Starts,
-    /// Has the member's small files.
+    pub(super) boot_ids: BootIds,
+    /// Holds the member's small files.
     pub(super) files: Arc<dyn WalFs>,
-    /// Has the raft log.
+    /// Holds the WAL.
     pub(super) log: Arc<dyn WalFs>,
-    /// The size of a log segment. The state is flushed once the log has grown by this, so a restart replays about this
-    /// much at most. About this much log is kept at least, for members that are away for a while.
+    /// The size of a WAL segment. The state is flushed whenever the log has grown by this much, which bounds the replay
+    /// at startup. About this much log is also retained for lagging members.
     pub(super) log_bytes: u64,
-    /// None: everything is in memory.
-    pub(super) folder: Option<DataDir>,
+    /// `None` if everything is in memory.
+    pub(super) dir: Option<DataDir>,
 }
 
-impl Home {
-    /// Opens the folder that the settings name, or begins anew in memory. If there is no data, it is made for the member
-    /// that `bootstrap` names.
+impl MemberStorage {
+    /// Opens the configured data directory, or empty in-memory storage. New storage gets the identity that `bootstrap`
+    /// returns.
     pub(super) fn open(
         config: &Config,
         bootstrap: impl FnOnce() -> Result<Identity, StartError>,
@@ -48,64 +47,64 @@ impl Home {
             return Ok(Self::in_memory(bootstrap()?));
         }
         check_feature_level(&config.data_dir)?;
-        let folder = DataDir::open(
+        let dir = DataDir::open(
             &config.data_dir,
             config.wal_dir.as_deref(),
             config.accepted_copy.as_deref(),
             bootstrap,
         )?;
-        if let Some(warning) = folder.warning() {
+        if let Some(warning) = dir.warning() {
             tracing::warn!("{warning}");
         }
-        let identity = folder.identity();
+        let identity = dir.identity();
         tracing::info!(
             data_dir = %config.data_dir.display(),
-            wal_dir = %folder.wal().display(),
+            wal_dir = %dir.wal().display(),
             cluster_id = format!("{:x}", identity.cluster_id),
             member_id = format!("{:x}", identity.member_id),
-            boot = folder.boot(),
-            is_new = folder.is_new(),
-            "opened the data folder"
+            boot = dir.boot(),
+            is_new = dir.is_new(),
+            "opened the data directory"
         );
-        disk_monitor::make_room_for_start(folder.member());
-        let mut log = RealFs::new(folder.wal());
-        if !config.has_direct_log {
+        disk_monitor::release_ballast_if_full(dir.member());
+        let mut log = RealFs::new(dir.wal());
+        if !config.wal_direct_io {
             log = log.without_direct_writes();
         }
         Ok(Self {
             identity,
-            log_cluster_id: folder.log_cluster_id(),
-            boot: folder.boot(),
-            starts: folder.starts().clone(),
-            files: Arc::new(RealFs::new(folder.member())),
+            log_cluster_id: dir.log_cluster_id(),
+            boot: dir.boot(),
+            boot_ids: dir.boot_ids().clone(),
+            files: Arc::new(RealFs::new(dir.member())),
             log: Arc::new(log),
-            log_bytes: LOG_ON_DISK,
-            folder: Some(folder),
+            log_bytes: DISK_SEGMENT_BYTES,
+            dir: Some(dir),
         })
     }
 
     fn in_memory(identity: Identity) -> Self {
-        // As in a folder: if a member comes back without its data, others recognise that by this number.
+        // As with a data directory, peers use the boot ID to detect that a member has lost its data.
         let start = uuid::Uuid::new_v4().as_u64_pair().0.max(1);
         Self {
             identity,
             log_cluster_id: identity.cluster_id,
             boot: 1,
-            starts: Starts {
+            boot_ids: BootIds {
                 all: BTreeSet::from([start]),
-                newest: start,
+                current: start,
             },
             files: Arc::new(MemoryFs::default()),
             log: Arc::new(MemoryFs::default()),
-            log_bytes: LOG_IN_MEMORY,
-            folder: None,
+            log_bytes: MEMORY_SEGMENT_BYTES,
+            dir: None,
         }
     }
 
-    /// Returns a function that remembers why the member may not take part any more, for as long as there are data.
+    /// Returns a function that persists the reason for a quarantine. In memory, it does nothing.
     pub(super) fn quarantine(&self) -> Box<dyn Fn(&str) + Send + Sync> {
-        match &self.folder {
-            Some(folder) => Box::new(folder.quarantine()),
+        match &self.dir {
+            Some(dir) => Box::new(dir.quarantine()),
             None => Box::new(|_: &str| {}),
         }
     }
@@ -118,10 +117,12 @@ fn check_feature_level(data_dir: &Path) -> Result<(), StartError> {
     let Ok(database) = data_dir::existing_database(data_dir) else {
         return Ok(());
     };
-    let checked = RocksEngine::open_read_only(&database).and_then(|engine| holdfast_state::check_feature_level(&engine, feature_level::max_supported()));
+    let checked = RocksEngine::open_read_only(&database).and_then(|engine| {
+        holdfast_state::check_feature_level(&engine, feature_level::max_supported())
+    });
     match checked {
         Err(source @ StoreError::OlderFeatureLevel { .. }) => Err(StartError::Store {
-            folder: database.display().to_string(),
+            dir: database.display().to_string(),
             source,
         }),
         _ => Ok(()),

@@ -9,10 +9,10 @@ use holdfast_proto::command::member_change::{Add, Change, Promote, Remove, Updat
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::CommandResponse;
 
-use self::reconfigure::Seen;
+use self::reconfigure::ClusterState;
 use crate::bootstrap::{MemberHandle, ids};
-use crate::raft::node::Call;
-use crate::types::CallError;
+use crate::raft::node::RequestContext;
+use crate::types::NodeError;
 
 /// Why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,13 +37,13 @@ pub enum MembershipError {
     LearnerNotReady,
     /// The proposal failed.
     #[error(transparent)]
-    Call(#[from] CallError),
+    Node(#[from] NodeError),
 }
 
 /// Adds a member, which is started afterwards and then publishes its name. Returns it and the new member list.
 pub async fn add(
     handle: &MemberHandle,
-    call: &Call,
+    ctx: &RequestContext,
     peer_urls: &[String],
     is_learner: bool,
 ) -> Result<(Member, Vec<Member>), MembershipError> {
@@ -53,7 +53,7 @@ pub async fn add(
     }
     peer_urls.sort_unstable();
     if handle.config.is_reconfig_strict {
-        check(handle, |seen| reconfigure::may_add(seen, is_learner)).await?;
+        check(handle, |state| reconfigure::check_add(state, is_learner)).await?;
     }
     let seconds = i64::try_from(handle.node.wall_ms() / 1000).unwrap_or(i64::MAX);
     let member = Member {
@@ -67,47 +67,47 @@ pub async fn add(
         member: Some(member.clone()),
         max_learners: handle.config.max_learners,
     };
-    Ok((member, propose(handle, call, Change::Add(add)).await?))
+    Ok((member, propose(handle, ctx, Change::Add(add)).await?))
 }
 
 /// Removes a member. Returns the new member list.
 pub async fn remove(
     handle: &MemberHandle,
-    call: &Call,
+    ctx: &RequestContext,
     id: u64,
 ) -> Result<Vec<Member>, MembershipError> {
     if handle.config.is_reconfig_strict {
-        check(handle, |seen| reconfigure::may_remove(seen, id)).await?;
+        check(handle, |state| reconfigure::check_remove(state, id)).await?;
     }
-    propose(handle, call, Change::Remove(Remove { id })).await
+    propose(handle, ctx, Change::Remove(Remove { id })).await
 }
 
 /// Replaces the peer URLs of a member. Returns the new member list.
 pub async fn update(
     handle: &MemberHandle,
-    call: &Call,
+    ctx: &RequestContext,
     id: u64,
     peer_urls: &[String],
 ) -> Result<Vec<Member>, MembershipError> {
     let peer_urls = validate_urls(peer_urls)?;
-    propose(handle, call, Change::Update(Update { id, peer_urls })).await
+    propose(handle, ctx, Change::Update(Update { id, peer_urls })).await
 }
 
 /// Promotes a learner that has caught up with the leader. Returns the new member list.
 pub async fn promote(
     handle: &MemberHandle,
-    call: &Call,
+    ctx: &RequestContext,
     id: u64,
 ) -> Result<Vec<Member>, MembershipError> {
-    check(handle, |seen| {
-        reconfigure::is_learner_ready(seen, id)?;
+    check(handle, |state| {
+        reconfigure::check_learner_ready(state, id)?;
         if handle.config.is_reconfig_strict {
-            reconfigure::may_promote(seen)?;
+            reconfigure::check_promote(state)?;
         }
         Ok(())
     })
     .await?;
-    propose(handle, call, Change::Promote(Promote { id })).await
+    propose(handle, ctx, Change::Promote(Promote { id })).await
 }
 
 /// Trims and validates peer URLs.
@@ -122,35 +122,35 @@ fn validate_urls(peer_urls: &[String]) -> Result<Vec<String>, MembershipError> {
 /// Checks a change against the leader's view of the cluster, because this member may have lost its own connections.
 async fn check(
     handle: &MemberHandle,
-    rule: impl FnOnce(&Seen<'_>) -> Result<(), MembershipError>,
+    rule: impl FnOnce(&ClusterState<'_>) -> Result<(), MembershipError>,
 ) -> Result<(), MembershipError> {
-    let cluster = handle.node.seen_by_leader().await?;
+    let cluster = handle.node.leader_view().await?;
     let view = handle.node.reader().view();
-    let seen = Seen {
+    let state = ClusterState {
         members: &view.members,
         cluster: &cluster,
     };
-    rule(&seen).inspect_err(|error| {
+    rule(&state).inspect_err(|error| {
         tracing::warn!(
             reason = %error,
             members = ?view.members.list(),
             ?cluster,
-            "refused a change of members"
+            "rejected a membership change"
         );
     })
 }
 
 async fn propose(
     handle: &MemberHandle,
-    call: &Call,
+    ctx: &RequestContext,
     change: Change,
 ) -> Result<Vec<Member>, MembershipError> {
     let description = format!("{change:?}");
-    match handle.node.change_members(call, change).await? {
+    match handle.node.change_members(ctx, change).await? {
         CommandResponse::Members(members) => {
-            tracing::info!(change = description, "changed the members");
+            tracing::info!(change = description, "changed the membership");
             Ok(members)
         }
-        _ => Err(CallError::unexpected_response().into()),
+        _ => Err(NodeError::unexpected_response().into()),
     }
 }

@@ -1,7 +1,7 @@
-//! What a node measures, under the names that etcd's alerts and dashboards look for.
+//! The metrics of a node, under the names that etcd's alerts and dashboards use.
 //!
-//! A metric that has no meaning outside etcd or Go is left out. The path of a request touches only relaxed atomics. All
-//! other figures are read at a scrape.
+//! Metrics that are specific to etcd's internals or to Go are omitted. The request path touches only relaxed atomics.
+//! All other values are read at scrape time.
 
 mod process;
 
@@ -22,34 +22,34 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 type Refresh = dyn Fn(&Metrics) + Send + Sync;
 
-/// All metrics of one node, in a registry of their own.
+/// All metrics of one node, in their own registry.
 pub struct Metrics {
     registry: Registry,
     process: process::Process,
     refresh: Mutex<Vec<Box<Refresh>>>,
 
-    /// How long the log's syncs take.
+    /// The WAL fsync latency.
     pub wal_fsync: Histogram,
-    /// How long the writing of an applied batch to the engine takes.
+    /// The latency of writing an applied batch to the engine.
     pub backend_commit: Histogram,
 
     /// 1 if a leader is known.
     pub has_leader: IntGauge,
-    /// 1 if this member leads.
+    /// 1 if this member is the leader.
     pub is_leader: IntGauge,
-    /// 1 if this member does not vote.
+    /// 1 if this member is a learner.
     pub is_learner: IntGauge,
-    /// How often a leader was seen to appear.
+    /// The number of leader changes seen.
     pub leader_changes: IntCounter,
     /// The newest committed log index.
     pub proposals_committed: IntGauge,
     /// The newest applied log index.
     pub proposals_applied: IntGauge,
-    /// Commands that wait for their outcome.
+    /// Pending proposals.
     pub proposals_pending: IntGauge,
-    /// Commands that failed or whose outcome is unknown.
+    /// Proposals that failed or whose outcome is unknown.
     pub proposals_failed: IntCounter,
-    /// The largest database allowed.
+    /// The backend quota.
     pub quota_bytes: IntGauge,
     /// Health checks that passed.
     pub health_success: IntCounter,
@@ -60,20 +60,20 @@ pub struct Metrics {
     /// The outcomes of each check, by type, name and status.
     pub health_checks: IntCounterVec,
 
-    /// Alarms that are on, by member and type.
+    /// Active alarms, by member and type.
     pub alarms: IntGaugeVec,
-    /// Defragmentations that run.
+    /// Defragmentations in progress.
     pub defrag_inflight: IntGauge,
-    /// How long defragmentations took.
+    /// The duration of defragmentations.
     pub defrag_duration: Histogram,
-    /// Bytes free on the disk, by what is kept there.
+    /// Free disk space, by volume.
     pub disk_free: IntGaugeVec,
-    /// Bytes that must be free there for writes to be accepted.
+    /// The free space required for writes to be accepted, by volume.
     pub disk_needed: IntGaugeVec,
 
-    /// Bytes the database takes.
+    /// The size of the database.
     pub db_size: IntGauge,
-    /// Bytes of it that hold live data.
+    /// The size of the live data in the database.
     pub db_size_in_use: IntGauge,
     /// Live keys.
     pub keys: IntGauge,
@@ -83,35 +83,35 @@ pub struct Metrics {
     pub compact_revision: IntGauge,
     /// Versions that compaction has removed from this member's disk.
     pub compaction_keys: IntCounter,
-    /// When a sweep ended last, in seconds since 1970.
+    /// When the last GC run finished, as a Unix timestamp.
     pub compaction_last: IntGauge,
-    /// How long the steps of sweeps took.
+    /// The duration of GC steps.
     pub compaction_pause: Histogram,
-    /// How long whole sweeps took.
+    /// The duration of GC runs.
     pub compaction_total: Histogram,
     /// The revision before which superseded versions may be dropped.
     pub compaction_horizon: IntGauge,
     /// The revision before which everything is removed.
-    pub compaction_swept: IntGauge,
+    pub compaction_collected: IntGauge,
 
-    /// Puts carried out.
+    /// Puts executed.
     pub puts: IntCounter,
-    /// Ranges carried out.
+    /// Ranges executed.
     pub ranges: IntCounter,
-    /// Range deletes carried out.
+    /// Range deletes executed.
     pub deletes: IntCounter,
-    /// Transactions of more than one operation carried out.
+    /// Transactions with more than one operation executed.
     pub txns: IntCounter,
-    /// Operations that did not go through the log. A scrape adds them to the figures above.
+    /// Operations that did not go through the log. A scrape adds them to the counters above.
     pub reads: Mutex<OperationCounts>,
 
     /// Leases granted.
     pub leases_granted: IntCounter,
-    /// Leases that ended, for whatever reason.
+    /// Leases revoked or expired.
     pub leases_revoked: IntCounter,
-    /// Leases kept alive by this member while it led.
+    /// Leases renewed by this member as leader.
     pub leases_renewed: IntCounter,
-    /// Leases that this member found to be over while it led.
+    /// Leases expired by this member as leader.
     pub leases_expired: IntCounter,
     /// Scans of a long lock or election queue, which run outside the connection threads.
     pub lock_queue_scans: IntCounter,
@@ -120,16 +120,16 @@ pub struct Metrics {
     pub watch_streams: IntGauge,
     /// Watchers of all streams.
     pub watchers: IntGauge,
-    /// Watchers that are behind.
+    /// Unsynced and blocked watchers.
     pub slow_watchers: IntGauge,
     /// Events queued for watchers.
     pub events: IntCounter,
 
     /// Bytes that the scrub has read.
     pub scrub_bytes: IntCounter,
-    /// How often the scrub has read everything.
+    /// Completed scrub passes.
     pub scrub_passes: IntCounter,
-    /// When the scrub had last read everything, in seconds since 1970.
+    /// When the last scrub pass finished, as a Unix timestamp.
     pub scrub_last_pass: IntGauge,
 
     /// Sends to peers that failed, by peer.
@@ -141,17 +141,17 @@ pub struct Metrics {
     /// Bytes of requests from peers, by peer.
     pub peer_received_bytes: IntCounterVec,
 
-    /// When the certificates in use expire, in seconds since 1970, by file.
+    /// The expiry of the certificates in use, as a Unix timestamp, by file.
     pub certificates: IntGaugeVec,
 
-    /// Older views that are held for the next pages of lists.
+    /// Views retained for paginated lists.
     pub list_views: IntGauge,
 
-    /// Bytes of memory by what they are used for.
+    /// Memory use, by component.
     pub memory: IntGaugeVec,
-    /// The limits for those bytes, by the same names.
+    /// Memory budgets, by component.
     pub memory_budget: IntGaugeVec,
-    /// Other figures of the state engine, by name.
+    /// Other state engine statistics, by name.
     pub engine: IntGaugeVec,
 }
 
@@ -162,10 +162,10 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Every metric at zero. `has_extensive` adds a latency histogram for each gRPC method.
+    /// Creates and registers all metrics.
     pub fn new() -> Self {
         let registry = Registry::new();
-        let new = Registered(&registry);
+        let new = Registrar(&registry);
         new.constant(
             "etcd_server_version",
             "Which version is running.",
@@ -174,7 +174,7 @@ impl Metrics {
         );
         new.constant(
             "etcd_cluster_version",
-            "Which version the cluster has.",
+            "The cluster version.",
             "cluster_version",
             ETCD_CLUSTER_VERSION,
         );
@@ -211,7 +211,7 @@ impl Metrics {
             ),
             leader_changes: new.counter(
                 "etcd_server_leader_changes_seen_total",
-                "How often a leader appeared.",
+                "The number of leader changes seen.",
             ),
             proposals_committed: new.gauge(
                 "etcd_server_proposals_committed_total",
@@ -223,11 +223,11 @@ impl Metrics {
             ),
             proposals_pending: new.gauge(
                 "etcd_server_proposals_pending",
-                "Commands that wait for their outcome.",
+                "The current number of pending proposals.",
             ),
             proposals_failed: new.counter(
                 "etcd_server_proposals_failed_total",
-                "Commands that failed.",
+                "The total number of failed proposals.",
             ),
             quota_bytes: new.gauge(
                 "etcd_server_quota_backend_bytes",
@@ -244,7 +244,7 @@ impl Metrics {
             ),
             alarms: new.gauges(
                 "etcd_debugging_server_alarms",
-                "1 for each alarm that is on, by member and type.",
+                "1 for each active alarm, by member and type.",
                 &["server_id", "alarm_type"],
             ),
             defrag_inflight: new.gauge(
@@ -253,25 +253,25 @@ impl Metrics {
             ),
             defrag_duration: new.histogram(
                 "etcd_disk_backend_defrag_duration_seconds",
-                "How long defragmentations took.",
+                "The latency distribution of defragmentations.",
             ),
             disk_free: new.gauges(
                 "holdfast_disk_free_bytes",
-                "Bytes free on the disk, by what is kept there.",
+                "Free disk space in bytes, by volume.",
                 &["volume"],
             ),
             disk_needed: new.gauges(
                 "holdfast_disk_needed_bytes",
-                "Bytes that must be free there for writes to be accepted.",
+                "Free disk space in bytes that is required for writes to be accepted, by volume.",
                 &["volume"],
             ),
             db_size: new.gauge(
                 "etcd_mvcc_db_total_size_in_bytes",
-                "Bytes the database takes.",
+                "The size of the database in bytes.",
             ),
             db_size_in_use: new.gauge(
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "Bytes of live data in it.",
+                "The size of the live data in the database in bytes.",
             ),
             keys: new.gauge("etcd_debugging_mvcc_keys_total", "Live keys."),
             current_revision: new.gauge(
@@ -288,38 +288,38 @@ impl Metrics {
             ),
             compaction_last: new.gauge(
                 "etcd_debugging_mvcc_db_compaction_last",
-                "When the last compaction ended, in seconds since 1970.",
+                "The Unix time of the last database compaction.",
             ),
-            compaction_pause: new.histogram_of(
+            compaction_pause: new.histogram_with_buckets(
                 "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-                "How long the steps of compactions took.",
+                "The duration of compaction steps in milliseconds.",
                 exponential(1.0, 12),
             ),
-            compaction_total: new.histogram_of(
+            compaction_total: new.histogram_with_buckets(
                 "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                "How long compactions took.",
+                "The duration of compactions in milliseconds.",
                 exponential(100.0, 14),
             ),
             compaction_horizon: new.gauge(
                 "holdfast_compaction_horizon",
-                "Superseded versions before this revision may be dropped: durably compacted, and read by nobody.",
+                "Superseded versions before this revision may be dropped: they are durably compacted and have no readers.",
             ),
-            compaction_swept: new.gauge(
+            compaction_collected: new.gauge(
                 "holdfast_compaction_swept",
                 "Compacted versions before this revision have been removed.",
             ),
-            puts: new.counter("etcd_mvcc_put_total", "Puts carried out by this member."),
+            puts: new.counter("etcd_mvcc_put_total", "Puts executed by this member."),
             ranges: new.counter(
                 "etcd_mvcc_range_total",
-                "Ranges carried out by this member.",
+                "Ranges executed by this member.",
             ),
             deletes: new.counter(
                 "etcd_mvcc_delete_total",
-                "Range deletes carried out by this member.",
+                "Range deletes executed by this member.",
             ),
             txns: new.counter(
                 "etcd_mvcc_txn_total",
-                "Transactions of more than one operation carried out by this member.",
+                "Transactions of more than one operation executed by this member.",
             ),
             reads: Mutex::default(),
             leases_granted: new.counter(
@@ -332,11 +332,11 @@ impl Metrics {
             ),
             leases_renewed: new.counter(
                 "etcd_debugging_lease_renewed_total",
-                "Leases kept alive by this member while it led.",
+                "Leases renewed by this member as leader.",
             ),
             leases_expired: new.counter(
                 "etcd_debugging_server_lease_expired_total",
-                "Leases that this member found to be expired while it led.",
+                "Leases expired by this member as leader.",
             ),
             lock_queue_scans: new.counter(
                 "holdfast_lock_queue_scans_total",
@@ -352,7 +352,7 @@ impl Metrics {
             ),
             slow_watchers: new.gauge(
                 "etcd_debugging_mvcc_slow_watcher_total",
-                "Watchers that are behind.",
+                "Unsynced slow watchers.",
             ),
             events: new.counter(
                 "etcd_debugging_mvcc_events_total",
@@ -360,15 +360,15 @@ impl Metrics {
             ),
             scrub_bytes: new.counter(
                 "holdfast_scrub_bytes_total",
-                "Bytes on disk that were read and checked again in the background.",
+                "Bytes verified by the background scrub.",
             ),
             scrub_passes: new.counter(
                 "holdfast_scrub_passes_total",
-                "How often everything on disk was read and checked again.",
+                "Completed passes of the background scrub.",
             ),
             scrub_last_pass: new.gauge(
                 "holdfast_scrub_last_pass_timestamp_seconds",
-                "When the last such check of everything ended, in seconds since 1970.",
+                "The Unix time at which the last scrub pass finished.",
             ),
             peer_sent_failures: new.counters(
                 "etcd_network_peer_sent_failures_total",
@@ -393,61 +393,56 @@ impl Metrics {
             ),
             certificates: new.gauges(
                 "holdfast_certificate_expiry_timestamp_seconds",
-                "When the certificates in use expire, in seconds since 1970, by file.",
+                "The Unix time at which the certificates in use expire, by file.",
                 &["file"],
             ),
             list_views: new.gauge(
                 "holdfast_list_views",
-                "Older views that are held for the next pages of lists.",
+                "Views retained for paginated lists.",
             ),
             memory: new.gauges(
                 "holdfast_memory_bytes",
-                "Bytes of memory by what they are used for.",
+                "Memory use in bytes, by component.",
                 &["part"],
             ),
             memory_budget: new.gauges(
                 "holdfast_memory_budget_bytes",
-                "The limit for these bytes.",
+                "Memory budget in bytes, by component.",
                 &["part"],
             ),
             engine: new.gauges(
                 "holdfast_engine",
-                "Figures of the state engine, by name.",
+                "State engine statistics, by name.",
                 &["figure"],
             ),
             registry,
         }
     }
 
-    /// The registry, for the metrics of the layers above the store.
+    /// Returns the registry, for the metrics of the layers above the store.
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
 
     /// Returns a helper that creates metrics in the registry.
-    pub fn registrar(&self) -> Registered<'_> {
-        Registered(&self.registry)
+    pub fn registrar(&self) -> Registrar<'_> {
+        Registrar(&self.registry)
     }
 
-    /// Sets the id under which this member is shown.
+    /// Sets the member ID that `etcd_server_id` reports.
     pub fn set_member(&self, member_id: u64) {
         let id = format!("{member_id:x}");
-        Registered(&self.registry).constant(
-            "etcd_server_id",
-            "This member's id.",
-            "server_id",
-            &id,
-        );
+        Registrar(&self.registry).constant("etcd_server_id", "This member's id.", "server_id", &id);
     }
 
-    /// Notes a step of a sweep.
-    pub(crate) fn compaction_swept(&self, removed: usize, took: Duration) {
+    /// Records a GC step.
+    pub(crate) fn record_gc_step(&self, removed: usize, took: Duration) {
         self.compaction_keys.inc_by(removed as u64);
         self.compaction_pause.observe(took.as_secs_f64() * 1e3);
     }
 
-    /// Notes the end of a sweep.
-    pub(crate) fn compaction_ended(&self, took: Duration, wall_ms: u64) {
+    /// Records a completed GC run.
+    pub(crate) fn record_gc_run(&self, took: Duration, wall_ms: u64) {
         self.compaction_total.observe(took.as_secs_f64() * 1e3);
         set(&self.compaction_last, wall_ms / 1000);
     }
@@ -457,52 +452,52 @@ impl Metrics {
         self.refresh.lock().push(Box::new(refresh));
     }
 
-    /// Drops those functions and everything that they hold.
-    pub fn refresh_no_more(&self) {
+    /// Drops the functions added with [`Metrics::refresh_with`], and everything that they hold.
+    pub fn clear_refreshers(&self) {
         self.refresh.lock().clear();
     }
 
-    /// Everything, in Prometheus' text format.
+    /// Renders all metrics in the Prometheus text format.
     pub fn render(&self) -> String {
-        // Under the lock: two scrapes at once would advance a counter twice.
+        // Hold the lock, because concurrent scrapes would advance a counter twice.
         for refresh in &*self.refresh.lock() {
             refresh(self);
         }
         self.process.refresh();
         let mut text = String::new();
         if let Err(error) = TextEncoder::new().encode_utf8(&self.registry.gather(), &mut text) {
-            tracing::warn!(%error, "cannot write out the metrics");
+            tracing::warn!(%error, "cannot encode the metrics");
         }
         text
     }
 }
 
-/// Brings a counter to a figure that is counted elsewhere.
+/// Advances a counter to a total that is tracked elsewhere.
 pub fn advance(counter: &IntCounter, to: u64) {
     counter.inc_by(to.saturating_sub(counter.get()));
 }
 
-/// Sets a gauge to a figure that cannot be negative.
-pub fn set(gauge: &IntGauge, to: u64) {
+/// Sets a gauge to an unsigned value.
+pub(crate) fn set(gauge: &IntGauge, to: u64) {
     gauge.set(i64::try_from(to).unwrap_or(i64::MAX));
 }
 
-/// Upper bounds that double from `start`.
+/// Returns bucket bounds that double from `start`.
 fn exponential(start: f64, count: usize) -> Vec<f64> {
     std::iter::successors(Some(start), |bound| Some(bound * 2.0))
         .take(count)
         .collect()
 }
 
-/// Makes metrics and registers them. Names and labels are literals of this module, so this cannot fail.
-pub struct Registered<'a>(&'a Registry);
+/// Creates and registers metrics. Names and labels are literals, so this cannot fail.
+pub struct Registrar<'a>(&'a Registry);
 
-impl Registered<'_> {
-    fn add<C: Collector + Clone + 'static>(&self, made: prometheus::Result<C>) -> C {
-        let metric = made.expect("the name and labels are valid");
+impl Registrar<'_> {
+    fn add<C: Collector + Clone + 'static>(&self, metric: prometheus::Result<C>) -> C {
+        let metric = metric.expect("the name and labels are valid");
         self.0
             .register(Box::new(metric.clone()))
-            .expect("each metric is made once");
+            .expect("each metric is registered once");
         metric
     }
 
@@ -525,12 +520,12 @@ impl Registered<'_> {
         self.add(IntGaugeVec::new(Opts::new(name, help), labels))
     }
 
-    /// With the buckets of etcd's disk histograms: 1 ms to 8 s.
+    /// Registers a histogram with the buckets of etcd's disk histograms: 1 ms to 8 s.
     fn histogram(&self, name: &str, help: &str) -> Histogram {
-        self.histogram_of(name, help, exponential(0.001, 14))
+        self.histogram_with_buckets(name, help, exponential(0.001, 14))
     }
 
-    fn histogram_of(&self, name: &str, help: &str, buckets: Vec<f64>) -> Histogram {
+    fn histogram_with_buckets(&self, name: &str, help: &str, buckets: Vec<f64>) -> Histogram {
         self.add(Histogram::with_opts(
             HistogramOpts::new(name, help).buckets(buckets),
         ))
@@ -550,7 +545,7 @@ impl Registered<'_> {
         ))
     }
 
-    /// A gauge that is always 1: its label holds the information. If it is made twice, the first one stays.
+    /// Registers an info gauge, which is always 1. If it is registered twice, the first one is kept.
     fn constant(&self, name: &str, help: &str, label: &str, value: &str) {
         let gauge = IntGauge::with_opts(Opts::new(name, help).const_label(label, value));
         let gauge = gauge.expect("the name and label are valid");

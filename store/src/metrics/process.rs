@@ -1,16 +1,16 @@
-//! The figures of the process itself, from `/proc`.
+//! Process metrics, from `/proc`.
 
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use prometheus::{Counter, IntGauge};
 
-use super::{Registered, set};
+use super::{Registrar, set};
 
-/// Linux counts the time of a process in hundredths of a second on every machine it runs on.
+/// `USER_HZ`, which is 100 on every Linux platform.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Under the names of Prometheus' own clients, and etcd's.
+/// The metrics use the names of the official Prometheus clients and of etcd.
 pub(super) struct Process {
     cpu_seconds: Counter,
     resident_bytes: IntGauge,
@@ -20,13 +20,13 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn new(new: &Registered<'_>) -> Self {
+    pub(super) fn new(new: &Registrar<'_>) -> Self {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let start = new.gauge(
             "process_start_time_seconds",
-            "When the process began, in seconds since 1970.",
+            "Start time of the process since the Unix epoch in seconds.",
         );
         set(&start, now.as_secs());
         Self {
@@ -47,13 +47,16 @@ impl Process {
                 new.gauge("os_fd_used", "Open file descriptors."),
             ],
             max_files: [
-                new.gauge("process_max_fds", "File descriptors that may be open."),
-                new.gauge("os_fd_limit", "File descriptors that may be open."),
+                new.gauge(
+                    "process_max_fds",
+                    "Maximum number of open file descriptors.",
+                ),
+                new.gauge("os_fd_limit", "Maximum number of open file descriptors."),
             ],
         }
     }
 
-    /// Reads everything anew; what cannot be read keeps its last figure.
+    /// Updates all metrics. One that cannot be read keeps its last value.
     pub(super) fn refresh(&self) {
         if let Ok(status) = fs::read_to_string("/proc/self/status") {
             let bytes = |key| kilobytes(&status, key).map(|kilobytes| kilobytes * 1024);
@@ -65,28 +68,28 @@ impl Process {
             .and_then(|stat| cpu_ticks(&stat))
         {
             let seconds = f64::from(ticks) / TICKS_PER_SECOND;
-            // A counter can only grow; two scrapes at once must not count twice.
+            // A counter can only increase, and concurrent scrapes must not count twice.
             self.cpu_seconds
                 .inc_by((seconds - self.cpu_seconds.get()).max(0.0));
         }
         if let Ok(files) = fs::read_dir("/proc/self/fd") {
-            // The reading itself has one open.
+            // Listing the directory opens one descriptor itself.
             let open = files.count().saturating_sub(1) as u64;
             self.open_files.iter().for_each(|gauge| set(gauge, open));
         }
-        if let Some(most) = rustix::process::getrlimit(rustix::process::Resource::Nofile).current {
-            self.max_files.iter().for_each(|gauge| set(gauge, most));
+        if let Some(max) = rustix::process::getrlimit(rustix::process::Resource::Nofile).current {
+            self.max_files.iter().for_each(|gauge| set(gauge, max));
         }
     }
 }
 
-/// A figure of `/proc/self/status`, where lines look like `VmRSS:      1234 kB`.
+/// Parses a value from `/proc/self/status`, whose lines look like `VmRSS:      1234 kB`.
 fn kilobytes(status: &str, key: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(key))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// User and system time in `/proc/self/stat`. The second field, a name in parentheses, may hold spaces.
+/// Parses user plus system time from `/proc/self/stat`. The second field, a name in parentheses, may contain spaces.
 fn cpu_ticks(stat: &str) -> Option<u32> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let user: u32 = fields.next()?.parse().ok()?;
@@ -115,7 +118,7 @@ mod tests {
     #[test]
     fn the_metrics_show_the_memory_and_files_of_this_process() {
         let registry = prometheus::Registry::new();
-        let process = Process::new(&Registered(&registry));
+        let process = Process::new(&Registrar(&registry));
         process.refresh();
         assert!(process.resident_bytes.get() > 1 << 20);
         assert!(process.open_files[0].get() >= 3);

@@ -1,6 +1,7 @@
-//! The apply worker: the one writer of the state machine.
+//! The apply worker, which is the only writer of the state machine.
 //!
-//! For each batch, in this order: one engine batch, the view, the answers, the events to the hub.
+//! For each batch it writes one engine batch, publishes the view, sends the responses, and passes the events to the
+//! watch hub, in that order.
 
 use std::io;
 use std::sync::Arc;
@@ -12,126 +13,127 @@ use tokio::sync::oneshot;
 
 use super::Core;
 use crate::auth::registry_guard;
-use crate::runtime::{Queue, Work};
-use crate::types::CallError;
+use crate::runtime::{BackgroundWorker, Queue};
+use crate::types::NodeError;
 
 type Done = oneshot::Sender<Result<(), io::Error>>;
 
-/// What the apply worker is asked to do.
-pub enum Job {
+/// A request to the apply worker.
+pub(crate) enum ApplyJob {
     /// Apply committed entries.
     Apply {
         /// In log order.
         entries: Vec<Entry>,
-        /// Told when they are applied.
+        /// Notified when the entries are applied.
         done: Done,
     },
     /// Flush the state to disk.
     Flush {
-        /// Gets the name of what is durable then; none if nothing was ever applied.
-        done: oneshot::Sender<Option<SnapshotMeta>>,
-        /// Told when it ended.
-        ended: Done,
+        /// Receives the metadata of the durable state, or `None` if nothing has ever been applied.
+        meta_sender: oneshot::Sender<Option<SnapshotMeta>>,
+        /// Notified when the job completes.
+        done: Done,
     },
-    /// Name what is durable already.
+    /// Report the state that is already durable.
     Durable {
-        /// Gets the name, if anything is.
-        done: oneshot::Sender<Option<SnapshotMeta>>,
-        /// Told when it ended.
-        ended: Done,
+        /// Receives the metadata of the durable state, if any.
+        meta_sender: oneshot::Sender<Option<SnapshotMeta>>,
+        /// Notified when the job completes.
+        done: Done,
     },
-    /// Switch to another state.
+    /// Install a snapshot.
     Install {
-        /// Where the new state is.
-        source: Source,
-        /// Told when it is durable.
+        /// The snapshot's data.
+        source: SnapshotSource,
+        /// Notified when the snapshot is durable.
         done: Done,
     },
 }
 
-/// A state to switch to.
-pub enum Source {
-    /// One that arrived from another member.
+/// The data of a snapshot to install.
+pub(crate) enum SnapshotSource {
+    /// Files received from another member.
     Received(Box<Received>),
-    /// The items of an engine.
+    /// The contents of an engine.
     Engine(Arc<dyn StateEngine>),
 }
 
-/// The way to the apply worker.
+/// A handle for submitting jobs to the apply worker.
 #[derive(Clone)]
-pub struct Jobs {
-    queue: Arc<Queue<Job>>,
+pub(crate) struct ApplyHandle {
+    queue: Arc<Queue<ApplyJob>>,
 }
 
-impl Jobs {
-    /// Asks for a job and waits for its end.
-    pub(super) async fn run(&self, job: impl FnOnce(Done) -> Job) -> Result<(), io::Error> {
-        let (done, ended) = oneshot::channel();
+impl ApplyHandle {
+    /// Submits a job and waits for it to complete.
+    pub(super) async fn run(&self, job: impl FnOnce(Done) -> ApplyJob) -> Result<(), io::Error> {
+        let (done, completion) = oneshot::channel();
         // A rejected job is dropped, which closes the channel.
         drop(self.queue.push(job(done)));
-        ended
+        completion
             .await
-            .unwrap_or_else(|_| Err(io::Error::other("the apply worker ended")))
+            .unwrap_or_else(|_| Err(io::Error::other("the apply worker has stopped")))
     }
 
-    /// Flushes the state, as the last thing before the node ends.
+    /// Flushes the state as the final job before shutdown.
     pub(super) async fn flush(&self) {
-        let (done, _name) = oneshot::channel();
-        let (ended, end) = oneshot::channel();
-        // Consensus has ended, but entries that it handed out may still be on their way: none may follow the flush.
-        let result = match self.queue.finish(Job::Flush { done, ended }) {
-            Ok(()) => end
+        let (meta_sender, _meta) = oneshot::channel();
+        let (done, completion) = oneshot::channel();
+        // Raft has stopped, but entries that it handed out may still be in flight. None may be applied after the flush.
+        let result = match self.queue.finish(ApplyJob::Flush { meta_sender, done }) {
+            Ok(()) => completion
                 .await
-                .unwrap_or_else(|_| Err(io::Error::other("the apply worker ended"))),
-            Err(_) => Err(io::Error::other("the apply worker ended")),
+                .unwrap_or_else(|_| Err(io::Error::other("the apply worker has stopped"))),
+            Err(_) => Err(io::Error::other("the apply worker has stopped")),
         };
         if let Err(error) = result {
-            tracing::warn!(%error, "the state was not flushed; the next start replays the log instead");
+            tracing::warn!(%error, "failed to flush the state; the next start will replay the log");
         }
     }
 
-    /// Takes no more jobs; the worker ends when its queue is empty.
-    pub fn close(&self) {
+    /// Rejects further jobs. The worker exits when its queue is empty.
+    pub(crate) fn close(&self) {
         self.queue.close();
     }
 }
 
-/// Values loaded back into memory in one go after a start: a fraction of a millisecond, so that no write waits long.
-const WARM_VALUES: usize = 128;
+/// Values loaded into the cache per warm-up step after a start. A step takes a fraction of a millisecond, so it barely
+/// delays writes.
+const WARMUP_BATCH_SIZE: usize = 128;
 
-/// Owns the machine.
-pub struct ApplyWorker {
+/// The worker that owns the state machine.
+pub(crate) struct ApplyWorker {
     machine: StateMachine,
     core: Arc<Core>,
-    queue: Arc<Queue<Job>>,
-    /// Users and roles, as the hub last heard of them.
+    queue: Arc<Queue<ApplyJob>>,
+    /// The users and roles as of the last notification to the hub.
     auth: Arc<Auth>,
-    /// The same for the marker of the Kubernetes API.
-    is_marked: bool,
-    /// The oldest readable revision, as last told to the sweep.
+    /// Whether the registry guard was set as of the last notification to the hub.
+    is_registry_guarded: bool,
+    /// The compact revision last passed to garbage collection.
     compacted: i64,
-    /// The cluster's level, as last written to the process log.
-    level: u32,
-    /// Not all values that memory has room for are in memory yet.
+    /// The cluster feature level that was last logged.
+    feature_level: u32,
+    /// Whether the value cache is still being filled.
     is_warming: bool,
 }
 
 impl ApplyWorker {
-    /// A worker and the way to it.
-    pub fn new(machine: StateMachine, core: Arc<Core>) -> (Self, Jobs) {
+    /// Creates the worker and its handle.
+    pub(crate) fn new(machine: StateMachine, core: Arc<Core>) -> (Self, ApplyHandle) {
         let queue = Queue::new();
         (
             Self {
-                level: machine.feature_level(),
+                feature_level: machine.feature_level(),
                 auth: core.reader.view().auth.clone(),
-                is_marked: registry_guard::is_set(&core.reader.view()),
+                is_registry_guarded: registry_guard::is_set(&core.reader.view()),
                 machine,
                 core,
                 queue: queue.clone(),
                 compacted: -1,
                 is_warming: true,
             },
-            Jobs { queue },
+            ApplyHandle { queue },
         )
     }
 
@@ -139,7 +141,7 @@ impl ApplyWorker {
         let outcome = self.machine.apply(entries)?;
         if !outcome.leases.is_empty() {
             let now = self.core.clock.now();
-            self.core.lessor.changed(&outcome.leases, now);
+            self.core.lessor.apply_changes(&outcome.leases, now);
             for change in &outcome.leases {
                 match change {
                     LeaseChange::Granted { .. } => self.core.metrics.leases_granted.inc(),
@@ -150,125 +152,132 @@ impl ApplyWorker {
         }
         if !outcome.tokens.is_empty() {
             let now = self.core.clock.now();
-            self.core.sessions.changed(&outcome.tokens, now);
+            self.core.sessions.apply(&outcome.tokens, now);
         }
-        // Before anybody can know of it: who has taken a right away may count on the end of watches.
-        self.look_at_rights();
+        // Do this before the change is visible: a client that has revoked a permission may rely on the affected watches
+        // being cancelled.
+        self.check_auth_changes();
         self.core
             .set_applied(self.machine.applied(), self.machine.membership());
-        self.tell_level();
-        self.tell_sweep();
-        self.core.answer(outcome.results);
+        self.log_feature_level();
+        self.notify_gc();
+        self.core.respond(outcome.results);
         if !outcome.changes.is_empty() {
             self.core.hub.publish(outcome.changes);
         }
         Ok(())
     }
 
-    fn tell_level(&mut self) {
-        let level = self.machine.feature_level();
-        if level != self.level {
-            self.level = level;
+    fn log_feature_level(&mut self) {
+        let feature_level = self.machine.feature_level();
+        if feature_level != self.feature_level {
+            self.feature_level = feature_level;
             tracing::info!(
-                cluster_level = level,
-                "the cluster has risen to a new level: versions that do not know it cannot take part any more"
+                cluster_feature_level = feature_level,
+                "raised the cluster feature level; versions that do not support it can no longer participate"
             );
         }
     }
 
-    /// Looks whether rights have changed, and tells the hub: some watchers may have to end.
-    fn look_at_rights(&mut self) {
+    /// Notifies the hub if permissions have changed, because some watchers may have to be cancelled.
+    fn check_auth_changes(&mut self) {
         let view = self.core.reader.view();
-        let (auth, is_marked) = (&view.auth, registry_guard::is_set(&view));
-        if !Arc::ptr_eq(auth, &self.auth) || is_marked != self.is_marked {
-            self.is_marked = is_marked;
+        let (auth, is_registry_guarded) = (&view.auth, registry_guard::is_set(&view));
+        if !Arc::ptr_eq(auth, &self.auth) || is_registry_guarded != self.is_registry_guarded {
+            self.is_registry_guarded = is_registry_guarded;
             self.auth = auth.clone();
-            self.core.set_enforces_rights(auth.is_enabled());
-            self.core.hub.rights_changed();
+            self.core.set_auth_enabled(auth.is_enabled());
+            self.core.hub.permissions_changed();
         }
     }
 
-    fn tell_sweep(&mut self) {
+    fn notify_gc(&mut self) {
         let compacted = self.core.reader.view().compact_revision;
         if compacted != self.compacted {
             self.compacted = compacted;
-            self.core.sweeps.compacted(compacted);
+            self.core.gc.compacted(compacted);
         }
     }
 
-    /// Switches to another state; on return it is durable, and everybody sees it.
+    /// Installs a snapshot. On return it is durable and visible to all readers.
     ///
-    /// Callers whose commands are part of that state get no answer from apply: they are told that the outcome is
-    /// unknown.
-    fn install(&mut self, source: Source) -> Result<(), StoreError> {
+    /// Commands included in the snapshot are never applied individually, so their requests fail with an unknown
+    /// outcome.
+    fn install(&mut self, source: SnapshotSource) -> Result<(), StoreError> {
         match source {
-            Source::Received(received) => {
+            SnapshotSource::Received(received) => {
                 let databases = self.core.databases.clone();
                 databases.install(&mut self.machine, *received)?;
             }
-            Source::Engine(engine) => self.machine.install(&*engine)?,
+            SnapshotSource::Engine(engine) => self.machine.install(&*engine)?,
         }
-        // Before the jump: who may not read the new state any more must not be told its events.
-        self.look_at_rights();
+        // Do this first: watchers that have lost read permission must not receive the new state's events.
+        self.check_auth_changes();
         let revision = self.core.reader.view().revision;
-        // No events come with this state: without this call, watchers would wait for the next write.
+        // A snapshot publishes no events. Without this call, watchers would wait for the next write.
         self.core.hub.jumped(revision);
-        // Nor does it come with the tokens that the log told meanwhile. Clients log in again.
+        // Nor does it include the tokens issued in the skipped entries. Clients authenticate again.
         self.core.sessions.clear();
         self.core
             .set_applied(self.machine.applied(), self.machine.membership());
-        self.tell_level();
-        // Tell the sweep even if the revision is the same: it may not have finished in this database.
+        self.log_feature_level();
+        // Notify garbage collection even if the revision is unchanged: it may not have finished in this database.
         self.compacted = -1;
-        self.tell_sweep();
+        self.notify_gc();
         self.is_warming = true;
         let now = self.core.clock.now();
-        self.core.give_up(now, &CallError::LeaderChanged);
+        self.core.fail_pending_until(now, &NodeError::LeaderChanged);
         Ok(())
     }
 
-    /// Reports how a job ended. An error stops the node: what was not applied must not be skipped.
-    fn ended(&self, done: Done, result: Result<(), StoreError>) {
+    /// Reports a job's result. An error stops the node, because an entry must never be skipped.
+    fn complete(&self, done: Done, result: Result<(), StoreError>) {
         if let Err(error) = &result {
-            self.core.stop_for_state("the state machine", error);
+            self.core.stop_on_state_error("the state machine", error);
         }
-        // A closed channel means that openraft stopped already.
+        // A closed channel means that openraft has already stopped.
         let _ = done.send(result.map_err(io::Error::other));
     }
 
     fn warm(&mut self) {
-        match self.machine.warm(WARM_VALUES) {
+        match self.machine.warm(WARMUP_BATCH_SIZE) {
             Ok(loaded) => self.is_warming = loaded > 0,
             Err(error) => {
                 self.is_warming = false;
-                self.core.stop_for_state("the state machine", &error);
+                self.core.stop_on_state_error("the state machine", &error);
             }
         }
     }
 
-    fn run(&mut self, job: Job) {
+    fn run(&mut self, job: ApplyJob) {
         match job {
-            Job::Apply { entries, done } => {
+            ApplyJob::Apply { entries, done } => {
                 let result = self.apply(&entries);
-                self.ended(done, result);
+                self.complete(done, result);
             }
-            Job::Flush { done, ended } => {
-                let result = self.machine.flush().map(|name| drop(done.send(name)));
-                self.ended(ended, result);
+            ApplyJob::Flush { meta_sender, done } => {
+                let result = self
+                    .machine
+                    .flush()
+                    .map(|meta| drop(meta_sender.send(meta)));
+                self.complete(done, result);
             }
-            Job::Durable { done, ended } => {
-                let result = self.machine.durable().map(|name| drop(done.send(name)));
-                self.ended(ended, result);
+            ApplyJob::Durable { meta_sender, done } => {
+                let result = self
+                    .machine
+                    .durable()
+                    .map(|meta| drop(meta_sender.send(meta)));
+                self.complete(done, result);
             }
-            Job::Install { source, done } => {
+            ApplyJob::Install { source, done } => {
                 let result = self.install(source);
-                self.ended(done, result);
+                self.complete(done, result);
             }
         }
     }
 }
 
-impl Work for ApplyWorker {
+impl BackgroundWorker for ApplyWorker {
     fn step(&mut self) -> bool {
         let jobs = self.queue.take();
         let any = !jobs.is_empty();

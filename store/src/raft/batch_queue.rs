@@ -7,9 +7,9 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
-use crate::types::CallError;
+use crate::types::NodeError;
 
-/// How many commands, reads or lease ids may be queued. Beyond that, requests fail with [`CallError::TooManyRequests`].
+/// How many commands, reads or lease ids may be queued. Beyond that, requests fail with [`NodeError::TooManyRequests`].
 pub(super) const MAX_QUEUED: usize = 50_000;
 
 /// Pending requests of type `T`, with a single consumer.
@@ -21,15 +21,15 @@ struct State<T> {
     pending: T,
     /// Set while the consumer waits.
     consumer: Option<Waker>,
-    closed: Option<CallError>,
+    closed: Option<NodeError>,
 }
 
 impl<T> BatchQueue<T> {
     /// Adds requests with `add`, unless the queue is closed. `add` returns whether the consumer may now have a batch.
     pub(super) fn push(
         &self,
-        add: impl FnOnce(&mut T) -> Result<bool, CallError>,
-    ) -> Result<(), CallError> {
+        add: impl FnOnce(&mut T) -> Result<bool, NodeError>,
+    ) -> Result<(), NodeError> {
         let mut state = self.0.lock();
         if let Some(error) = &state.closed {
             return Err(error.clone());
@@ -53,7 +53,7 @@ impl<T> BatchQueue<T> {
     }
 
     /// Fails all later pushes with `error`, and ends the consumer. The caller fails the pending requests.
-    pub(super) fn close(&self, error: &CallError) {
+    pub(super) fn close(&self, error: &NodeError) {
         self.0.lock().closed = Some(error.clone());
         self.wake();
     }
@@ -115,8 +115,8 @@ mod tests {
         assert_eq!(poll(), Poll::Ready(Some(vec![3])));
 
         assert_eq!(poll(), Poll::Pending);
-        queue.close(&CallError::Stopped);
-        assert_eq!((push(4), count()), (Err(CallError::Stopped), 2));
+        queue.close(&NodeError::Stopped);
+        assert_eq!((push(4), count()), (Err(NodeError::Stopped), 2));
         assert_eq!(poll(), Poll::Ready(None));
     }
 }

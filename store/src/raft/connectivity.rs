@@ -1,10 +1,10 @@
-//! Makes a leader step down that its followers still hear, but cannot use.
+//! Makes a leader step down if its followers receive heartbeats but cannot otherwise communicate with it.
 //!
-//! Raft's heartbeats show only that small messages get from the leader to a follower. A firewall may still refuse
-//! connections to the leader, and an MTU black hole may drop its larger packets. So followers report in every handshake
-//! whether their requests get through, and the leader notes which replication streams break while nothing is committed. If a
-//! majority is affected, the leader pauses its replication, and the others elect one of themselves. A leadership transfer would
-//! not do: its target must have the whole log.
+//! Heartbeats prove only that small messages get from the leader to a follower. A firewall may still reject connections
+//! to the leader, and an MTU black hole may drop its larger packets. So followers report in every handshake whether
+//! their requests get through, and the leader records which replication streams break while the commit index is
+//! stalled. If a majority is affected, the leader pauses replication and the others elect a new leader. A leadership
+//! transfer would not work, because the transferee must have the whole log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::runtime::Clock;
 /// A follower reports its leader when two forwarding streams broke within this time, and does so for this long.
 const FORWARD_FAILURE_WINDOW: Duration = Duration::from_secs(10);
 
-/// In how many handshake rounds in a row a majority must be affected.
+/// The number of consecutive handshake rounds in which a majority must be affected.
 const MIN_ROUNDS: u32 = 2;
 
 /// How long a leader pauses, in election timeouts.
-const PAUSE_ELECTIONS: u32 = 4;
+const PAUSE_ELECTION_TIMEOUTS: u32 = 4;
 
-/// What one member knows of its connections.
+/// Tracks this member's connection failures.
 pub(crate) struct Connectivity {
     clock: Arc<dyn Clock>,
     election_timeout: Duration,
@@ -34,13 +34,13 @@ pub(crate) struct Connectivity {
 struct State {
     /// The Raft term of the last round.
     term: u64,
-    /// The leader to which forwarding broke last, and when it did the last two times.
+    /// The leader to which forwarding last failed, and the times of the last two failures.
     forward_failures: (u64, [Option<Duration>; 2]),
-    /// What this member reports; 0 for none.
+    /// The leader that this member reports as unreachable, or 0.
     unreachable_leader: u64,
     /// The followers whose replication has failed since the commit index stalled.
     replication_failures: BTreeSet<u64>,
-    /// The commit index of the last round, if entries waited to be committed then.
+    /// The commit index in the last round, if there were uncommitted entries.
     stalled_at: Option<u64>,
     affected_rounds: u32,
     paused_until: Option<Duration>,
@@ -48,13 +48,13 @@ struct State {
 
 /// The outcome of one round of handshakes, and Raft's state after it.
 pub(super) struct Round {
-    pub(super) own: u64,
+    pub(super) local_id: u64,
     pub(super) term: u64,
     pub(super) leader: Option<u64>,
     pub(super) voters: BTreeSet<u64>,
     /// The members that responded, each with the leader that it reports.
     pub(super) responses: BTreeMap<u64, u64>,
-    /// The commit index, if the log goes beyond it.
+    /// The commit index, if the log has uncommitted entries.
     pub(super) uncommitted_after: Option<u64>,
 }
 
@@ -67,36 +67,36 @@ impl Connectivity {
         }
     }
 
-    /// A stream that carried proposals to the leader has broken.
+    /// Records that a forwarding stream to the leader broke.
     pub(super) fn forward_failed(&self, leader: u64) {
         let mut state = self.state.lock();
-        let (before, [_, last]) = state.forward_failures;
-        let last = last.filter(|_| before == leader);
+        let (last_leader, [_, last]) = state.forward_failures;
+        let last = last.filter(|_| last_leader == leader);
         state.forward_failures = (leader, [last, Some(self.clock.now())]);
     }
 
-    /// A replication stream to a follower has broken, or did not open.
+    /// Records that a replication stream to a follower broke or failed to open.
     pub(super) fn replication_failed(&self, follower: u64) {
         self.state.lock().replication_failures.insert(follower);
     }
 
-    /// The leader that this member reports as unreachable; 0 for none.
+    /// Returns the leader that this member reports as unreachable, or 0.
     pub(super) fn unreachable_leader(&self) -> u64 {
         self.state.lock().unreachable_leader
     }
 
-    /// Whether this member sends no entries and no heartbeats, so that another one is elected.
+    /// Returns whether replication and heartbeats are paused, so that another member is elected.
     pub(super) fn is_paused(&self) -> bool {
         let until = self.state.lock().paused_until;
         until.is_some_and(|until| self.clock.now() < until)
     }
 
-    /// Takes in a round of handshakes.
+    /// Processes a round of handshakes.
     pub(super) fn update(&self, round: &Round) {
         let now = self.clock.now();
         let mut state = self.state.lock();
         if state.term != round.term {
-            // Streams break when a leader dies. That says nothing about the same member once it leads again.
+            // Streams break when a leader crashes. Those failures are irrelevant if the same member is elected again.
             (state.term, state.forward_failures) = (round.term, Default::default());
         }
         state.unreachable_leader = state.leader_to_report(round, now).unwrap_or(0);
@@ -109,21 +109,21 @@ impl Connectivity {
         let is_affected = |voter: &&u64| {
             let reported = round.responses.get(voter);
             reported.is_some_and(|&reported| {
-                reported == round.own || state.replication_failures.contains(voter)
+                reported == round.local_id || state.replication_failures.contains(voter)
             })
         };
         let affected = round.voters.iter().filter(is_affected).count();
         let is_paused = state.paused_until.is_some_and(|until| now < until);
-        if round.leader != Some(round.own) || is_paused || !round.is_majority(affected) {
+        if round.leader != Some(round.local_id) || is_paused || !round.is_majority(affected) {
             state.affected_rounds = 0;
             return;
         }
         state.affected_rounds += 1;
         if state.affected_rounds >= MIN_ROUNDS {
-            state.paused_until = Some(now + PAUSE_ELECTIONS * self.election_timeout);
+            state.paused_until = Some(now + PAUSE_ELECTION_TIMEOUTS * self.election_timeout);
             tracing::warn!(
-                "stepping down: a majority of the members hear this leader, but cannot connect to it or exchange large \
-                 messages with it; check the firewall and the MTU of this machine"
+                "stepping down: a majority of the members receive this leader's heartbeats, but cannot connect to it \
+                 or exchange large messages with it; check this machine's firewall and MTU"
             );
         }
     }
@@ -131,14 +131,14 @@ impl Connectivity {
 
 impl State {
     fn leader_to_report(&self, round: &Round, now: Duration) -> Option<u64> {
-        let leader = round.leader.filter(|&leader| leader != round.own)?;
+        let leader = round.leader.filter(|&leader| leader != round.local_id)?;
         let (failed_to, [earlier, _]) = self.forward_failures;
         let cannot_forward =
             failed_to == leader && earlier.is_some_and(|at| now < at + FORWARD_FAILURE_WINDOW);
         let is_unusable = cannot_forward || !round.responses.contains_key(&leader);
-        // Otherwise the fault may be here, and no other member could be elected.
+        // Without a quorum of other members, the fault may be local, and no other member could be elected.
         let is_reached = |&&voter: &&u64| {
-            voter == round.own || voter != leader && round.responses.contains_key(&voter)
+            voter == round.local_id || voter != leader && round.responses.contains_key(&voter)
         };
         (is_unusable && round.is_majority(round.voters.iter().filter(is_reached).count()))
             .then_some(leader)
@@ -155,9 +155,9 @@ impl Round {
 mod tests {
     use super::*;
 
-    struct Stopped;
+    struct FrozenClock;
 
-    impl Clock for Stopped {
+    impl Clock for FrozenClock {
         fn now(&self) -> Duration {
             Duration::ZERO
         }
@@ -169,10 +169,10 @@ mod tests {
 
     #[test]
     fn forwarding_failures_count_only_in_their_own_term() {
-        let follower = Connectivity::new(Arc::new(Stopped), Duration::from_secs(1));
+        let follower = Connectivity::new(Arc::new(FrozenClock), Duration::from_secs(1));
         let reported_in = |term| {
             follower.update(&Round {
-                own: 2,
+                local_id: 2,
                 term,
                 leader: Some(1),
                 voters: [1, 2, 3].into(),

@@ -1,4 +1,4 @@
-//! What the parts of a node share: its identity, its queues, and who waits for which answer.
+//! The state shared by all components of a node: its identity, its queues and its pending proposals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -8,146 +8,146 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
-use holdfast_net::shard::Bulk;
+use holdfast_net::shard::ReplyBatch;
 use holdfast_proto::peer::ForwardRequest;
-use holdfast_proto::peer::forward_reply::Outcome;
+use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_state::{CommandResult, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::connectivity::Connectivity;
-use super::health::Connections;
-use super::holds::Holds;
-use super::lease::Renewals;
-use super::proposer::{Proposals, Waiter};
-use super::read_index::Reads;
+use super::health::PeerConnections;
+use super::lease::KeepAliveQueue;
+use super::log_pins::LogPins;
+use super::proposer::{ProposalQueue, Waiter};
+use super::read_index::ReadQueue;
 use crate::auth::Sessions;
 use crate::lease::Lessor;
 use crate::metrics::Metrics;
 use crate::runtime::Clock;
 use crate::storage::databases::Databases;
-use crate::storage::gc::Sweeps;
-use crate::storage::quota::Accepted;
-use crate::storage::write_gate::Admission;
-use crate::types::{CallError, Proposed, error_chain};
+use crate::storage::gc::GcHandle;
+use crate::storage::quota::QuotaReservation;
+use crate::storage::write_gate::WriteGate;
+use crate::types::{NodeError, ProposalResult, error_chain};
 use crate::watch::Hub;
 
-/// Shared by the services, the proposer, the apply worker and the raft adapters.
-pub struct Core {
+/// The state shared by the services, the proposer, the apply worker and the openraft adapters.
+pub(crate) struct Core {
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
-    pub(crate) boot: u64,
-    /// The newest level that this version knows.
-    pub(crate) newest_level: u32,
+    pub(crate) boot_count: u64,
+    /// The highest feature level that this version supports.
+    pub(crate) max_feature_level: u32,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) reader: Reader,
     pub(crate) hub: Hub,
-    /// The current engine, also after another state was installed.
+    /// The current engine. It follows snapshot installations.
     pub(crate) engine: Arc<dyn StateEngine>,
     pub(crate) databases: Arc<Databases>,
-    pub(crate) holds: Holds,
+    pub(crate) log_pins: LogPins,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) admission: Arc<Admission>,
-    pub(crate) proposals: Proposals,
-    pub(crate) reads: Reads,
+    pub(crate) write_gate: Arc<WriteGate>,
+    pub(crate) proposals: ProposalQueue,
+    pub(crate) reads: ReadQueue,
     pub(crate) lessor: Lessor,
-    pub(crate) renewals: Renewals,
+    pub(crate) renewals: KeepAliveQueue,
     pub(crate) sessions: Sessions,
-    pub(crate) sweeps: Sweeps,
+    pub(crate) gc: GcHandle,
     pending: Mutex<BTreeMap<u64, Pending>>,
-    /// Position and membership as of the last applied entry.
+    /// The last applied log ID, and the membership at that entry.
     applied: Mutex<(Option<LogId>, StoredMembership)>,
     applied_index: AtomicU64,
-    /// Woken when `applied_index` moves; the read batcher waits here.
+    /// Wakes the read index loop when `applied_index` advances.
     pub(crate) applied_waker: AtomicWaker,
-    /// Woken when there is another leader, or none; the read batcher waits here, too.
+    /// Wakes the read index loop when the leader changes or is lost.
     pub(super) leader_waker: AtomicWaker,
-    /// Woken when the local log has synced more; apply waits here.
+    /// Wakes apply when the WAL has synced more entries.
     pub(crate) synced_waker: AtomicWaker,
     term: Arc<AtomicU64>,
-    /// The leader by the newest vote; 0 if none is known.
+    /// The leader according to the latest vote, or 0 if unknown.
     leader: AtomicU64,
-    /// This member leads without a quorum, or follows and hears nothing from its leader.
-    is_cut_off: AtomicBool,
-    /// Needed for each request, so it is kept here as well as in the table of members.
+    /// Whether this member is a leader without a quorum, or a follower that has lost contact with its leader.
+    is_isolated: AtomicBool,
+    /// Cached from the member table, because every request reads it.
     is_learner: AtomicBool,
-    /// Whether clients need rights. Needed for each write, so it is kept here as well as in the view.
-    enforces_rights: AtomicBool,
-    /// Which members answer this one, while it leads.
-    pub(super) connections: Connections,
+    /// Cached from the view, because every write reads it.
+    is_auth_enabled: AtomicBool,
+    /// The peers that respond to this member while it is the leader.
+    pub(super) connections: PeerConnections,
     pub(super) connectivity: Arc<Connectivity>,
-    /// Other members whose disks are fit for a leader, as of their last greetings.
-    fit_to_lead: Mutex<BTreeSet<u64>>,
-    /// When the leader was last heard from, in milliseconds.
-    heard_ms: AtomicU64,
+    /// The peers that reported a healthy disk in their last handshake.
+    healthy_peers: Mutex<BTreeSet<u64>>,
+    /// The time of the last contact with the leader, in milliseconds.
+    leader_contact_ms: AtomicU64,
     applied_commands: AtomicU64,
-    /// A leader has sent an entry that differs from the one applied here.
-    is_contradicted: AtomicBool,
-    /// The revision at which another member's data differ from this member's; 0 for none.
-    to_compare: AtomicI64,
-    /// Allows other members one hash at a time.
-    hashing: Arc<Semaphore>,
+    /// Set when a leader sends an entry that differs from the locally applied one.
+    divergence_reported: AtomicBool,
+    /// The revision at which a corruption check was requested, or 0.
+    check_revision: AtomicI64,
+    /// Limits peers to one hash computation at a time.
+    hash_permits: Arc<Semaphore>,
     on_quarantine: OnQuarantine,
     failure: watch::Sender<Option<String>>,
     stopped: watch::Sender<bool>,
 }
 
-/// Remembers, durably, why this member may not take part any more.
+/// Persists the reason why this member may no longer participate in the cluster.
 pub(crate) type OnQuarantine = Box<dyn Fn(&str) + Send + Sync>;
 
-/// The commands of one entry that wait for their answers.
+/// The commands of one entry that await their responses.
 struct Pending {
     waiters: Vec<Option<Waiter>>,
-    /// Kept until the entry has its outcome, longer than some of the waiters.
-    _accepted: Vec<Accepted>,
+    /// Held until the entry completes, which may be after some waiters have timed out.
+    _reservations: Vec<QuotaReservation>,
     proposed: Duration,
     committed: Option<Duration>,
 }
 
-/// What a [`Core`] is made of.
-pub(crate) struct Parts {
+/// The arguments of [`Core::new`].
+pub(crate) struct CoreParts {
     pub(crate) cluster_id: u64,
     pub(crate) member_id: u64,
-    pub(crate) boot: u64,
-    pub(crate) newest_level: u32,
+    pub(crate) boot_count: u64,
+    pub(crate) max_feature_level: u32,
     pub(crate) term: Arc<AtomicU64>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) reader: Reader,
     pub(crate) hub: Hub,
     pub(crate) databases: Arc<Databases>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) admission: Arc<Admission>,
+    pub(crate) write_gate: Arc<WriteGate>,
     pub(crate) applied: (Option<LogId>, StoredMembership),
     pub(crate) election_timeout: Duration,
     pub(crate) on_quarantine: OnQuarantine,
 }
 
 impl Core {
-    pub(crate) fn new(parts: Parts) -> Arc<Self> {
+    pub(crate) fn new(parts: CoreParts) -> Arc<Self> {
         Arc::new(Self {
             cluster_id: parts.cluster_id,
             member_id: parts.member_id,
-            boot: parts.boot,
-            newest_level: parts.newest_level,
+            boot_count: parts.boot_count,
+            max_feature_level: parts.max_feature_level,
             connectivity: Arc::new(Connectivity::new(
                 parts.clock.clone(),
                 parts.election_timeout,
             )),
             clock: parts.clock,
-            enforces_rights: AtomicBool::new(parts.reader.view().auth.is_enabled()),
+            is_auth_enabled: AtomicBool::new(parts.reader.view().auth.is_enabled()),
             engine: Arc::new(parts.reader.swap_engine()),
             reader: parts.reader,
             hub: parts.hub,
             databases: parts.databases,
-            holds: Holds::default(),
+            log_pins: LogPins::default(),
             metrics: parts.metrics,
-            admission: parts.admission,
-            proposals: Proposals::default(),
-            reads: Reads::default(),
+            write_gate: parts.write_gate,
+            proposals: ProposalQueue::default(),
+            reads: ReadQueue::default(),
             lessor: Lessor::new(parts.election_timeout),
-            renewals: Renewals::default(),
+            renewals: KeepAliveQueue::default(),
             sessions: Sessions::default(),
-            sweeps: Sweeps::default(),
+            gc: GcHandle::default(),
             pending: Mutex::default(),
             applied_index: AtomicU64::new(parts.applied.0.map_or(0, |id| id.index)),
             applied: Mutex::new(parts.applied),
@@ -156,15 +156,15 @@ impl Core {
             synced_waker: AtomicWaker::new(),
             term: parts.term,
             leader: AtomicU64::new(0),
-            is_cut_off: AtomicBool::new(false),
+            is_isolated: AtomicBool::new(false),
             is_learner: AtomicBool::new(false),
-            connections: Connections::default(),
-            fit_to_lead: Mutex::default(),
-            heard_ms: AtomicU64::new(0),
+            connections: PeerConnections::default(),
+            healthy_peers: Mutex::default(),
+            leader_contact_ms: AtomicU64::new(0),
             applied_commands: AtomicU64::new(0),
-            is_contradicted: AtomicBool::new(false),
-            to_compare: AtomicI64::new(0),
-            hashing: Arc::new(Semaphore::new(1)),
+            divergence_reported: AtomicBool::new(false),
+            check_revision: AtomicI64::new(0),
+            hash_permits: Arc::new(Semaphore::new(1)),
             on_quarantine: parts.on_quarantine,
             failure: watch::Sender::new(None),
             stopped: watch::Sender::new(false),
@@ -179,100 +179,99 @@ impl Core {
         self.term.store(term, Ordering::Relaxed);
     }
 
-    /// The leader, if one is known and this member is not cut off.
+    /// Returns the leader, if one is known and this member is not isolated.
     pub(crate) fn leader(&self) -> Option<u64> {
         let leader = self.leader.load(Ordering::Acquire);
-        (leader != 0 && !self.is_cut_off.load(Ordering::Acquire)).then_some(leader)
+        (leader != 0 && !self.is_isolated.load(Ordering::Acquire)).then_some(leader)
     }
 
-    /// The cluster's level, as far as this member has applied the log.
-    pub(crate) fn level(&self) -> u32 {
+    /// Returns the cluster feature level as of the applied index.
+    pub(crate) fn feature_level(&self) -> u32 {
         self.reader.view().feature_level
     }
 
-    /// Queues commands that another member received.
+    /// Queues commands forwarded by another member.
     pub(super) fn propose_for_peer(
         &self,
         request: ForwardRequest,
     ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
         self.proposals
-            .submit_forwarded(request, &self.admission, self.level())
+            .submit_forwarded(request, &self.write_gate, self.feature_level())
     }
 
-    /// Whether this member is a learner, by the table of members.
+    /// Returns whether the member table lists this member as a learner.
     pub(crate) fn is_learner(&self) -> bool {
         self.is_learner.load(Ordering::Relaxed)
     }
 
-    /// Notes what the table says.
+    /// Updates the flag from the member table.
     pub(crate) fn set_learner(&self, is_learner: bool) {
         self.is_learner.store(is_learner, Ordering::Relaxed);
     }
 
-    /// Whether clients need rights, as far as this member has applied the log.
-    pub(crate) fn enforces_rights(&self) -> bool {
-        self.enforces_rights.load(Ordering::Relaxed)
+    /// Returns whether authentication is enabled as of the applied index.
+    pub(crate) fn is_auth_enabled(&self) -> bool {
+        self.is_auth_enabled.load(Ordering::Relaxed)
     }
 
-    /// Notes what the view says.
-    pub(crate) fn set_enforces_rights(&self, enforces_rights: bool) {
-        self.enforces_rights
-            .store(enforces_rights, Ordering::Relaxed);
+    /// Updates the flag from the view.
+    pub(crate) fn set_auth_enabled(&self, is_auth_enabled: bool) {
+        self.is_auth_enabled
+            .store(is_auth_enabled, Ordering::Relaxed);
     }
 
-    /// Whether the node has ended or cannot go on.
+    /// Returns whether the node has stopped or failed.
     pub(crate) fn is_stopping(&self) -> bool {
         *self.stopped.borrow() || self.failure.borrow().is_some()
     }
 
-    /// Notes whether this member is cut off: a follower from its leader, or a leader from its quorum. Returns whether
-    /// that changed.
-    pub(crate) fn set_cut_off(&self, is_cut_off: bool) -> bool {
-        self.is_cut_off.swap(is_cut_off, Ordering::AcqRel) != is_cut_off
+    /// Records whether this member is isolated: a follower from its leader, or a leader from its quorum. Returns
+    /// whether the value changed.
+    pub(crate) fn set_isolated(&self, is_isolated: bool) -> bool {
+        self.is_isolated.swap(is_isolated, Ordering::AcqRel) != is_isolated
     }
 
-    /// The leader has sent something.
-    pub(crate) fn heard(&self) {
+    /// Records that a message from the leader was received.
+    pub(crate) fn record_leader_contact(&self) {
         let now = u64::try_from(self.clock.now().as_millis()).unwrap_or(u64::MAX);
-        self.heard_ms.store(now, Ordering::Relaxed);
+        self.leader_contact_ms.store(now, Ordering::Relaxed);
     }
 
-    /// How long the leader has been silent.
-    pub(crate) fn silence(&self) -> Duration {
-        let heard = Duration::from_millis(self.heard_ms.load(Ordering::Relaxed));
-        self.clock.now().saturating_sub(heard)
+    pub(crate) fn time_since_leader_contact(&self) -> Duration {
+        let last_contact = Duration::from_millis(self.leader_contact_ms.load(Ordering::Relaxed));
+        self.clock.now().saturating_sub(last_contact)
     }
 
-    /// Keeps deadlines of leases while this member leads, even without a quorum: what it decides without one has no
-    /// effect.
-    pub(crate) fn follow_leadership(&self) {
+    /// Starts or stops the lessor's deadline tracking to match leadership. A leader without a quorum keeps tracking
+    /// deadlines, because its expiries cannot commit.
+    pub(crate) fn sync_lessor(&self) {
         let term = self.term();
-        let leads = self.leader.load(Ordering::Acquire) == self.member_id;
-        // Once an entry of its own term is applied, so is everything that earlier leaders decided.
-        let has_begun = || self.applied.lock().0.is_some_and(|id| id.term == term);
-        let leads_in = (leads && has_begun()).then_some(term);
+        let is_leader = self.leader.load(Ordering::Acquire) == self.member_id;
+        // Once an entry of the current term is applied, so is everything that earlier leaders committed.
+        let has_applied_own_term = || self.applied.lock().0.is_some_and(|id| id.term == term);
+        let leader_term = (is_leader && has_applied_own_term()).then_some(term);
         self.lessor
-            .follow(leads_in, self.reader.leases(), self.clock.now());
+            .set_leader_term(leader_term, self.reader.leases(), self.clock.now());
     }
 
-    /// The reason why this member should not lead, if there is one.
-    pub(crate) fn unfit_to_lead(&self) -> Option<&'static str> {
-        self.admission.unfit_to_lead(self.clock.now())
+    /// Returns why this member's disk makes it unsuitable as the leader, if it does.
+    pub(crate) fn disk_problem(&self) -> Option<&'static str> {
+        self.write_gate.step_down_reason(self.clock.now())
     }
 
-    /// Notes the result of a greeting: whether the other member answered, and its disk lets it lead.
-    pub(super) fn note_fit_to_lead(&self, id: u64, is_fit: bool) {
-        let mut fit = self.fit_to_lead.lock();
-        if is_fit {
-            fit.insert(id);
+    /// Records the result of a handshake: whether the peer responded and reported a healthy disk.
+    pub(super) fn set_peer_healthy(&self, id: u64, is_healthy: bool) {
+        let mut healthy = self.healthy_peers.lock();
+        if is_healthy {
+            healthy.insert(id);
         } else {
-            fit.remove(&id);
+            healthy.remove(&id);
         }
     }
 
-    /// Whether another member is there and its disk lets it lead.
-    pub(super) fn is_fit_to_lead(&self, id: u64) -> bool {
-        self.fit_to_lead.lock().contains(&id)
+    /// Returns whether a peer is reachable and has a healthy disk.
+    pub(super) fn is_peer_healthy(&self, id: u64) -> bool {
+        self.healthy_peers.lock().contains(&id)
     }
 
     pub(crate) fn is_leader(&self) -> bool {
@@ -282,8 +281,8 @@ impl Core {
     pub(crate) fn set_leader(&self, leader: Option<u64>) {
         let before = self.leader.swap(leader.unwrap_or(0), Ordering::AcqRel);
         if before == self.member_id && leader != Some(self.member_id) {
-            // While this member led, it heard no other leader: the silence begins now.
-            self.heard();
+            // A leader receives no heartbeats, so the timer starts when it steps down.
+            self.record_leader_contact();
         }
         if before != leader.unwrap_or(0) {
             self.leader_waker.wake();
@@ -302,7 +301,7 @@ impl Core {
         self.applied_commands.load(Ordering::Relaxed)
     }
 
-    /// Publishes how far the state machine is. Called after its view is published, before answers.
+    /// Publishes the applied log ID. Called after the view is published and before responses are sent.
     pub(crate) fn set_applied(&self, applied: Option<LogId>, membership: &StoredMembership) {
         {
             let mut current = self.applied.lock();
@@ -316,15 +315,20 @@ impl Core {
         self.applied_waker.wake();
     }
 
-    /// Remembers who waits for the commands of an entry, numbered from `first`.
-    pub(crate) fn expect(&self, first: u64, waiters: Vec<Waiter>, accepted: Vec<Accepted>) {
+    /// Registers the waiters for an entry's commands, whose sequence numbers start at `first`.
+    pub(crate) fn register_pending(
+        &self,
+        first: u64,
+        waiters: Vec<Waiter>,
+        reservations: Vec<QuotaReservation>,
+    ) {
         let pending = Pending {
             waiters: waiters.into_iter().map(Some).collect(),
-            _accepted: accepted,
+            _reservations: reservations,
             proposed: self.clock.now(),
             committed: None,
         };
-        self.proposals.opened(pending.waiters.len());
+        self.proposals.entry_proposed(pending.waiters.len());
         self.pending.lock().insert(first, pending);
     }
 
@@ -333,11 +337,11 @@ impl Core {
         if pending.committed.is_some() {
             self.proposals.applied();
         }
-        self.proposals.ended(pending.waiters.len());
+        self.proposals.entry_completed(pending.waiters.len());
         Some(pending)
     }
 
-    /// Notes when an entry was committed.
+    /// Records the time at which an entry was committed.
     pub(crate) fn committed(&self, first: u64) {
         let now = self.clock.now();
         if let Some(pending) = self.pending.lock().get_mut(&first)
@@ -348,28 +352,27 @@ impl Core {
         }
     }
 
-    /// Hands answers to the callers that wait on this member.
-    pub(crate) fn answer(&self, answers: Vec<CommandResult>) {
+    /// Sends the results of applied commands to the local waiters.
+    pub(crate) fn respond(&self, results: Vec<CommandResult>) {
         self.applied_commands
-            .fetch_add(answers.len() as u64, Ordering::Relaxed);
+            .fetch_add(results.len() as u64, Ordering::Relaxed);
         let now = self.clock.now();
-        let mut bulk = Bulk::default();
+        let mut replies = ReplyBatch::default();
         let mut entry: Option<(std::vec::IntoIter<Option<Waiter>>, Duration, Duration)> = None;
         let mut next = 0;
-        for answered in answers {
-            // Another member's commands, or this one's from before a restart: nobody waits here.
-            if answered.member != self.member_id || answered.boot != self.boot {
+        for applied in results {
+            // The command came from another member or from before a restart, so it has no waiter.
+            if applied.member != self.member_id || applied.boot != self.boot_count {
                 continue;
             }
-            // The commands of one entry are numbered without gaps and applied in that order.
-            if answered.sequence != next || entry.as_ref().is_none_or(|(rest, ..)| rest.len() == 0)
-            {
-                entry = self.take_pending(answered.sequence).map(|pending| {
+            // The commands of one entry have consecutive sequence numbers, and are applied in that order.
+            if applied.sequence != next || entry.as_ref().is_none_or(|(rest, ..)| rest.len() == 0) {
+                entry = self.take_pending(applied.sequence).map(|pending| {
                     let committed = pending.committed.unwrap_or(pending.proposed);
                     (pending.waiters.into_iter(), pending.proposed, committed)
                 });
             }
-            next = answered.sequence + 1;
+            next = applied.sequence + 1;
             let Some((rest, proposed, committed)) = &mut entry else {
                 continue;
             };
@@ -379,85 +382,85 @@ impl Core {
                     committed.saturating_sub(*proposed),
                     now.saturating_sub(*committed),
                 ];
-                let result = answered.result.map_err(CallError::Refused);
-                bulk.add(waiter.reply, Proposed { result, stages });
+                let result = applied.result.map_err(NodeError::Rejected);
+                replies.add(waiter.reply, ProposalResult { result, stages });
             }
         }
-        bulk.send();
+        replies.send();
     }
 
-    /// Gives up on the commands of an entry.
-    pub(crate) fn fail(&self, first: u64, error: &CallError) {
+    /// Fails the commands of an entry.
+    pub(crate) fn fail(&self, first: u64, error: &NodeError) {
         let Some(pending) = self.take_pending(first) else {
             return;
         };
-        let mut bulk = Bulk::default();
+        let mut replies = ReplyBatch::default();
         for waiter in pending.waiters.into_iter().flatten() {
             self.proposals.count_failed();
-            bulk.add(
+            replies.add(
                 waiter.reply,
-                Proposed {
+                ProposalResult {
                     result: Err(error.clone()),
                     stages: [Duration::ZERO; 3],
                 },
             );
         }
-        bulk.send();
+        replies.send();
     }
 
-    /// Gives up on commands that were proposed until then and have no outcome. They may still be applied.
-    pub(crate) fn give_up(&self, until: Duration, error: &CallError) {
-        let firsts: Vec<u64> = {
+    /// Fails the pending commands that were proposed at or before `until`. They may still be applied.
+    pub(crate) fn fail_pending_until(&self, until: Duration, error: &NodeError) {
+        let sequences: Vec<u64> = {
             let pending = self.pending.lock();
-            let old = pending.iter().filter(|(_, one)| one.proposed <= until);
+            let old = pending.iter().filter(|(_, entry)| entry.proposed <= until);
             old.map(|(&first, _)| first).collect()
         };
-        for first in firsts {
+        for first in sequences {
             self.fail(first, error);
         }
     }
 
-    /// Gives up on everything that waits.
-    pub(crate) fn fail_all(&self, error: &CallError) {
-        let firsts: Vec<u64> = self.pending.lock().keys().copied().collect();
-        for first in firsts {
+    /// Fails all pending and queued requests.
+    pub(crate) fn fail_all(&self, error: &NodeError) {
+        let sequences: Vec<u64> = self.pending.lock().keys().copied().collect();
+        for first in sequences {
             self.fail(first, error);
         }
         self.proposals.close(error);
         self.reads.close(error);
         self.renewals.close(error);
-        // A read round that waits for apply ends, too.
+        // This also ends a read round that is waiting for apply.
         self.applied_waker.wake();
     }
 
-    /// Answers the callers whose time is up. Their commands may still be applied.
+    /// Fails the requests whose deadline has passed. Their commands may still be applied.
     pub(crate) fn expire(&self) {
         let now = self.clock.now();
-        let mut bulk = Bulk::default();
+        let mut replies = ReplyBatch::default();
         for pending in self.pending.lock().values_mut() {
             for waiter in &mut pending.waiters {
                 if waiter.as_ref().is_some_and(|waiter| waiter.deadline <= now)
                     && let Some(waiter) = waiter.take()
                 {
                     self.proposals.count_failed();
-                    bulk.add(
+                    replies.add(
                         waiter.reply,
-                        Proposed {
-                            result: Err(CallError::Timeout),
+                        ProposalResult {
+                            result: Err(NodeError::Timeout),
                             stages: [Duration::ZERO; 3],
                         },
                     );
                 }
             }
         }
-        bulk.send();
+        replies.send();
         self.proposals.expire(now);
         self.reads.expire(now);
-        // This ends a read round for which nobody waits any more.
+        // This ends a read round that has no waiters left.
         self.applied_waker.wake();
     }
 
-    /// How many commands wait for an answer.
+    /// Returns the number of commands that await a response.
     pub(crate) fn pending_commands(&self) -> usize {
         self.pending
             .lock()
@@ -467,71 +470,74 @@ impl Core {
             + self.proposals.len()
     }
 
-    /// A leader contradicts what is applied here. Anybody can claim to lead: ask the members at their known addresses.
-    pub(crate) fn contradicted(&self) {
-        self.is_contradicted.store(true, Ordering::Release);
+    /// Records that a leader's log diverges from the applied entries. Any caller can claim to be the leader, so this
+    /// only triggers a handshake with the members at their known addresses.
+    pub(crate) fn report_divergence(&self) {
+        self.divergence_reported.store(true, Ordering::Release);
     }
 
-    /// Whether a leader has contradicted this member since the last call.
-    pub(crate) fn is_contradicted(&self) -> bool {
-        self.is_contradicted.swap(false, Ordering::AcqRel)
+    /// Returns whether a divergence was reported, and clears the flag.
+    pub(crate) fn take_divergence(&self) -> bool {
+        self.divergence_reported.swap(false, Ordering::AcqRel)
     }
 
-    /// Asks this member to compare its data with the others soon, at a revision that they have.
-    pub(crate) fn compare_soon(&self, revision: i64) {
-        self.to_compare.store(revision, Ordering::Release);
+    /// Requests a corruption check at a revision that the other members have.
+    pub(crate) fn request_corruption_check(&self, revision: i64) {
+        self.check_revision.store(revision, Ordering::Release);
     }
 
-    /// The revision to compare at, if a comparison was asked for since the last call.
-    pub(crate) fn to_compare(&self) -> Option<i64> {
-        let revision = self.to_compare.swap(0, Ordering::AcqRel);
+    /// Returns the revision of the requested corruption check, if any, and clears the request.
+    pub(crate) fn take_check_revision(&self) -> Option<i64> {
+        let revision = self.check_revision.swap(0, Ordering::AcqRel);
         (revision > 0).then_some(revision)
     }
 
-    /// Begins a hash for another member, unless one is under way.
-    pub(crate) fn begin_hash(&self) -> Option<OwnedSemaphorePermit> {
-        self.hashing.clone().try_acquire_owned().ok()
+    /// Acquires the permit to compute a hash for a peer, unless one is in progress.
+    pub(crate) fn try_acquire_hash_permit(&self) -> Option<OwnedSemaphorePermit> {
+        self.hash_permits.clone().try_acquire_owned().ok()
     }
 
-    /// This member must not take part any more, also after a restart.
+    /// Stops this member, and prevents it from participating again even after a restart.
     pub(crate) fn quarantine(&self, reason: String) {
         if !self.is_stopping() {
             (self.on_quarantine)(&reason);
-            self.stop_for(reason);
+            self.stop_with_error(reason);
         }
     }
 
-    /// Stops the node: logs the first reason, and answers everybody who waits.
-    pub(crate) fn stop_for(&self, reason: String) {
+    /// Stops the node: logs the first reason, and fails all waiting requests.
+    pub(crate) fn stop_with_error(&self, reason: String) {
         self.failure.send_if_modified(|failure| {
             let first = failure.is_none();
             if first {
-                // Log this first: the process may end as soon as the failure is known.
-                tracing::error!(%reason, "the node stops: it cannot keep its promises any more");
+                // Log first, because the process may exit as soon as the failure is published.
+                tracing::error!(%reason, "the node stops because of a fatal error");
                 *failure = Some(reason);
             }
             first
         });
-        self.fail_all(&CallError::Stopped);
+        self.fail_all(&NodeError::Stopped);
     }
 
-    /// Handles an error of the state engine. It is no fault if it waited for disk space until the node stopped.
-    pub(crate) fn stop_for_state(&self, what: &str, error: &StoreError) {
+    /// Handles an engine error. Running out of disk space is not a failure if the node was shut down while waiting for
+    /// space.
+    pub(crate) fn stop_on_state_error(&self, component: &str, error: &StoreError) {
         match error {
-            StoreError::OutOfSpace { .. } if self.admission.space.is_stopping() => tracing::warn!(
-                "{what} waited for space on the disk until the node was stopped; the next start repeats it from the log"
+            StoreError::OutOfSpace { .. } if self.write_gate.space.is_stopping() => tracing::warn!(
+                "{component} was waiting for disk space at shutdown; the next start will replay the log"
             ),
-            // The reason was logged before.
-            StoreError::Stopped if self.admission.space.is_stopping() => {}
-            _ => self.stop_for(format!("{what} failed: {}", error_chain(error))),
+            // The cause has already been logged.
+            StoreError::Stopped if self.write_gate.space.is_stopping() => {}
+            _ => self.stop_with_error(format!("{component} failed: {}", error_chain(error))),
         }
     }
 
-    /// The raft log failed. Nothing is tried again: the kernel may have dropped the pages that it could not write.
-    pub(crate) fn stop_for_log(&self, error: &io::Error) {
-        self.stop_for(format!(
-            "the raft log cannot be written: {error}; look at the disk and at the kernel's log (dmesg), then start \
-             the node again: what was acknowledged is in the log"
+    /// Handles a WAL error. The write is not retried, because the kernel may have dropped the pages that it failed to
+    /// write.
+    pub(crate) fn stop_on_log_error(&self, error: &io::Error) {
+        self.stop_with_error(format!(
+            "the raft log cannot be written: {error}; check the disk and the kernel log (dmesg), then restart the \
+             node: all acknowledged writes are in the log"
         ));
     }
 
@@ -539,11 +545,11 @@ impl Core {
         self.stopped.send_replace(true);
     }
 
-    /// Resolves when the node has stopped; owns what it needs.
+    /// Returns a future that resolves when the node has stopped. It does not borrow the core.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> + use<> {
         let mut receiver = self.stopped.subscribe();
         async move {
-            // An error means that the node itself is gone.
+            // An error means that the core was dropped.
             let _ = receiver.wait_for(|&stopped| stopped).await;
         }
     }
@@ -556,7 +562,7 @@ impl Core {
         let mut receiver = self.failure.subscribe();
         match receiver.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
-            // The sender lives in `self`.
+            // Unreachable, because `self` owns the sender.
             Err(_) => std::future::pending().await,
         }
     }

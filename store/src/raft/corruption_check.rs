@@ -1,9 +1,9 @@
-//! Compares what this member holds with what the others hold, soon after the start and then now and again.
+//! Compares this member's KV hash with those of the other members, shortly after startup and then periodically.
 //!
-//! Equal entries make equal states, so members that differ at one revision have a damaged disk, a fault in the program or
-//! a broken past. A member that differs from what most hold is quarantined. If there is no majority for either state,
-//! nobody can tell which one is right: the leader raises the alarm CORRUPT, which refuses writes until somebody decides.
-//! Those that do not answer are asked again for a while before that: they may make a majority.
+//! Apply is deterministic, so different hashes at the same revision indicate disk corruption, a bug or diverged logs. A
+//! member that differs from the majority is quarantined. If no hash has a majority, the correct one is unknown, so the
+//! leader raises the CORRUPT alarm, which rejects writes until an operator intervenes. Unresponsive members are first
+//! retried for a while, because they may complete a majority.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,124 +13,138 @@ use futures_util::future::join_all;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
-use holdfast_proto::peer::{HashReply, HashRequest};
+use holdfast_proto::peer::{HashRequest, HashResponse};
 use holdfast_state::KvHash;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use super::node::{Call, Node};
+use super::node::{Node, RequestContext};
 use super::{Core, RaftOf};
-use crate::transport::{LinkError, Transport};
+use crate::transport::{PeerError, Transport};
 use crate::types::error_chain;
 
-/// The first comparison comes this long after the start.
-const FIRST: Duration = Duration::from_secs(1);
+/// The delay between startup and the first check.
+const INITIAL_DELAY: Duration = Duration::from_secs(1);
 
-/// Between two looks whether a comparison is due.
-const LOOK: Duration = Duration::from_millis(200);
+/// How often to poll whether a check is due.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Comparisons that others ask for come no more often than this.
-const LEAST: Duration = Duration::from_secs(10);
+/// The minimum interval between checks that peers request.
+const MIN_REQUESTED_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A member's hashes take at most one part in this many of its time: each comparison costs one hash on every member.
-const SHARE: u32 = 300;
+/// The interval between checks is at least this multiple of the hash duration, because each check costs one hash on
+/// every member.
+const HASH_TIME_FACTOR: u32 = 300;
 
-/// How long another member may take. It reads all that it holds.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// The timeout for a peer's hash, which reads all of its data.
+const HASH_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long a member waits until it has a revision that another one has.
-const CATCH_UP: Duration = Duration::from_secs(5);
+/// How long a member waits to reach the revision that a peer requested.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a member that differs from others asks those that did not answer: they may be busy with a comparison of
-/// their own.
-const DOUBT: Duration = Duration::from_secs(10);
+/// How long to retry unresponsive members after a mismatch. They may be busy with their own check.
+const INCONCLUSIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Between two tries to find out.
-const AGAIN: Duration = Duration::from_secs(2);
+/// The minimum delay before an inconclusive check is retried.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// What a comparison has shown.
+/// The result of a corruption check.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
-    /// All members that could be compared hold the same.
-    Same,
-    /// More than half of the voters hold the same, and this member does not.
-    Outvoted,
-    /// These differ from this member, and most members do not.
-    TheyDiffer(Vec<u64>),
-    /// These differ from this member, and those that did not answer decide which state has the majority.
-    Open(Vec<u64>),
-    /// These differ from this member, and there is no majority.
-    Divided(Vec<u64>),
+enum CheckResult {
+    /// All comparable members have the same hash.
+    Consistent,
+    /// A majority of the voters share a hash that differs from this member's.
+    LocalMismatch,
+    /// These members differ from this member, but the majority does not.
+    PeerMismatch(Vec<u64>),
+    /// These members differ from this member, and the majority depends on unresponsive members.
+    Inconclusive(Vec<u64>),
+    /// These members differ from this member, and no hash can have a majority.
+    NoMajority(Vec<u64>),
 }
 
-/// Learners are compared, but only `voters` make a majority.
-fn judge((id, own): (u64, KvHash), others: &[(u64, HashReply)], voters: &BTreeSet<u64>) -> Verdict {
+/// Compares the hashes. Learners are compared too, but only `voters` count towards a majority.
+fn evaluate(
+    (id, local): (u64, KvHash),
+    others: &[(u64, HashResponse)],
+    voters: &BTreeSet<u64>,
+) -> CheckResult {
     let vote = |id| usize::from(voters.contains(&id));
-    let mut holders = BTreeMap::from([(own.hash, vote(id))]);
+    let mut votes = BTreeMap::from([(local.hash, vote(id))]);
     let mut differing = Vec::new();
-    for (id, other) in others.iter().filter(|(_, other)| is_comparable(own, other)) {
-        *holders.entry(other.hash).or_default() += vote(*id);
-        if other.hash != own.hash {
+    for (id, other) in others
+        .iter()
+        .filter(|(_, other)| is_comparable(local, other))
+    {
+        *votes.entry(other.hash).or_default() += vote(*id);
+        if other.hash != local.hash {
             differing.push(*id);
         }
     }
-    let majority = holders.iter().find(|(_, count)| **count * 2 > voters.len());
-    let silent = voters.len().saturating_sub(holders.values().sum());
-    let most = holders.values().max().map_or(0, |count| count + silent);
+    let majority = votes.iter().find(|(_, count)| **count * 2 > voters.len());
+    let unresponsive = voters.len().saturating_sub(votes.values().sum());
+    let max_votes = votes.values().max().map_or(0, |count| count + unresponsive);
     match majority {
-        _ if differing.is_empty() => Verdict::Same,
-        Some((hash, _)) if *hash == own.hash => Verdict::TheyDiffer(differing),
-        Some(_) => Verdict::Outvoted,
-        None if !differing.iter().any(|id| voters.contains(id)) => Verdict::TheyDiffer(differing),
-        None if most * 2 > voters.len() => Verdict::Open(differing),
-        None => Verdict::Divided(differing),
+        _ if differing.is_empty() => CheckResult::Consistent,
+        Some((hash, _)) if *hash == local.hash => CheckResult::PeerMismatch(differing),
+        Some(_) => CheckResult::LocalMismatch,
+        None if !differing.iter().any(|id| voters.contains(id)) => {
+            CheckResult::PeerMismatch(differing)
+        }
+        None if max_votes * 2 > voters.len() => CheckResult::Inconclusive(differing),
+        None => CheckResult::NoMajority(differing),
     }
 }
 
-/// States that were compacted at different revisions cannot be compared.
-fn is_comparable(own: KvHash, other: &HashReply) -> bool {
-    other.compact_revision == own.compact_revision
+/// Returns whether two hashes have the same compact revision. Otherwise they cannot be compared.
+fn is_comparable(local: KvHash, other: &HashResponse) -> bool {
+    other.compact_revision == local.compact_revision
 }
 
-/// Compares this member with the others.
-pub(super) struct Comparer<R: AsyncRuntime> {
+/// Runs this member's corruption checks.
+pub(super) struct CorruptionChecker<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) node: Node,
 }
 
-impl<R: AsyncRuntime> Comparer<R> {
-    /// Compares every so often until the node stops.
+impl<R: AsyncRuntime> CorruptionChecker<R> {
+    /// Runs periodic checks until the node stops.
     pub(super) async fn run(self, interval: Duration) {
         let clock = self.core.clock.clone();
-        let mut next = clock.now() + FIRST;
+        let mut next = clock.now() + INITIAL_DELAY;
         let mut last = Duration::ZERO;
-        let mut in_doubt_since = None;
+        let mut inconclusive_since = None;
         while !self.core.is_stopping() {
-            R::sleep(LOOK).await;
+            R::sleep(POLL_INTERVAL).await;
             let now = clock.now();
-            let asked = (now >= last + LEAST).then(|| self.core.to_compare());
-            let asked = asked.flatten();
-            if now < next && asked.is_none() {
+            let requested = (now >= last + MIN_REQUESTED_CHECK_INTERVAL)
+                .then(|| self.core.take_check_revision());
+            let requested = requested.flatten();
+            if now < next && requested.is_none() {
                 continue;
             }
             last = now;
-            let doubt = in_doubt_since.map(|since| now.saturating_sub(since));
-            let (took, is_open) = self.compare(asked, doubt).await;
-            in_doubt_since = is_open.then(|| in_doubt_since.unwrap_or(now));
-            let pause = if is_open {
-                AGAIN + took * 10
+            let inconclusive_for = inconclusive_since.map(|since| now.saturating_sub(since));
+            let (elapsed, is_inconclusive) = self.compare(requested, inconclusive_for).await;
+            inconclusive_since = is_inconclusive.then(|| inconclusive_since.unwrap_or(now));
+            let delay = if is_inconclusive {
+                RETRY_DELAY + elapsed * 10
             } else {
-                interval.max(took * SHARE)
+                interval.max(elapsed * HASH_TIME_FACTOR)
             };
-            next = clock.now() + pause;
+            next = clock.now() + delay;
         }
     }
 
-    /// Compares once, at the revision that was asked for: the others may never get this member's newest one. Returns
-    /// how long the hash took, and whether to try again soon.
-    async fn compare(&self, asked: Option<i64>, doubt: Option<Duration>) -> (Duration, bool) {
+    /// Runs one check, at the requested revision if there is one, because the others may never reach this member's
+    /// latest. Returns the hash duration, and whether to retry soon.
+    async fn compare(
+        &self,
+        requested: Option<i64>,
+        inconclusive_for: Option<Duration>,
+    ) -> (Duration, bool) {
         let (voters, others) = {
             let receiver = self.raft.metrics();
             let metrics = receiver.borrow_watched();
@@ -143,80 +157,89 @@ impl<R: AsyncRuntime> Comparer<R> {
         if others.is_empty() {
             return (Duration::ZERO, false);
         }
-        let is_in_doubt = doubt.is_some_and(|doubt| doubt < DOUBT);
+        let should_retry = inconclusive_for
+            .is_some_and(|inconclusive_for| inconclusive_for < INCONCLUSIVE_TIMEOUT);
         let (newest, applied) = {
             let view = self.core.reader.view();
             (view.revision, view.applied.map_or(0, |id| id.index))
         };
-        let revision = asked.map_or(newest, |asked| asked.min(newest));
-        let began = self.core.clock.now();
-        let Ok(Some(own)) = hash::<R>(&self.core, revision).await else {
-            return (Duration::ZERO, is_in_doubt);
+        let revision = requested.map_or(newest, |requested| requested.min(newest));
+        let started = self.core.clock.now();
+        let Ok(Some(local)) = hash::<R>(&self.core, revision).await else {
+            return (Duration::ZERO, should_retry);
         };
-        let took = self.core.clock.now().saturating_sub(began);
-        let answers = others.iter().map(|&id| async move {
-            let asked = self.ask(id, revision, applied, false);
-            Some((id, asked.await.ok()?))
+        let elapsed = self.core.clock.now().saturating_sub(started);
+        let responses = others.iter().map(|&id| async move {
+            let requested = self.request_hash(id, revision, applied, false);
+            Some((id, requested.await.ok()?))
         });
-        let answers: Vec<_> = join_all(answers).await.into_iter().flatten().collect();
-        let comparable = answers
+        let responses: Vec<_> = join_all(responses).await.into_iter().flatten().collect();
+        let comparable = responses
             .iter()
-            .filter(|(_, other)| is_comparable(own, other));
+            .filter(|(_, other)| is_comparable(local, other));
         let compared = comparable.count();
-        match judge((self.core.member_id, own), &answers, &voters) {
-            Verdict::Open(ids) if doubt.is_none() || is_in_doubt => {
-                // Let them compare themselves meanwhile: if one of them leads, it has decided by then, too.
-                if doubt.is_none() {
-                    self.tell(&ids, revision).await;
+        match evaluate((self.core.member_id, local), &responses, &voters) {
+            CheckResult::Inconclusive(ids) if inconclusive_for.is_none() || should_retry => {
+                // Have them run their own checks meanwhile, so that a leader among them has a result by then.
+                if inconclusive_for.is_none() {
+                    self.notify_mismatch(&ids, revision).await;
                 }
-                return (took, true);
+                return (elapsed, true);
             }
-            // The member that differed before may be silent now.
-            Verdict::Same if is_in_doubt && compared < others.len() => return (took, true),
-            Verdict::Same => tracing::debug!(revision, members = answers.len(), "same data"),
-            // Hashes do not tell which side is wrong, and this may come before the leader's greeting, which would.
-            Verdict::Outvoted => self.core.quarantine(format!(
-                "its data differs from that of most members at revision {revision}. Either it is damaged, or the others \
-                 have lost something: then the folder may have the only copy of an acknowledged write"
+            // The member that differed earlier may not have responded this time.
+            CheckResult::Consistent if should_retry && compared < others.len() => return (elapsed, true),
+            CheckResult::Consistent => tracing::debug!(revision, members = responses.len(), "corruption check passed"),
+            // Hashes do not show which side is wrong. The handshake with the leader would, but it may not have happened
+            // yet.
+            CheckResult::LocalMismatch => self.core.quarantine(format!(
+                "its data differs from that of most members at revision {revision}. Either it is corrupt, or the \
+                 others have lost data, in which case its data directory may have the only copy of an acknowledged \
+                 write"
             )),
-            Verdict::TheyDiffer(ids) => {
+            CheckResult::PeerMismatch(ids) => {
                 tracing::error!(
                     members = ?ids.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>(),
                     revision,
-                    "some members have different data than most; telling them to compare their data"
+                    "some members' hashes differ from the majority's; requesting a corruption check on them"
                 );
-                self.tell(&ids, revision).await;
+                self.notify_mismatch(&ids, revision).await;
             }
-            Verdict::Open(ids) | Verdict::Divided(ids) => self.decide(ids, revision).await,
+            CheckResult::Inconclusive(ids) | CheckResult::NoMajority(ids) => self.raise_alarm(ids, revision).await,
         }
-        (took, false)
+        (elapsed, false)
     }
 
-    async fn ask(
+    async fn request_hash(
         &self,
         id: u64,
         revision: i64,
-        applied: u64,
-        differs: bool,
-    ) -> Result<HashReply, LinkError> {
+        applied_index: u64,
+        mismatch_detected: bool,
+    ) -> Result<HashResponse, PeerError> {
         let request = HashRequest {
             revision,
-            differs,
-            applied,
+            mismatch_detected,
+            applied_index,
         };
-        let asked = self.transport.control(id).hash(request);
-        let late = |_| LinkError::Broken("no answer in time".to_owned());
-        R::timeout(PATIENCE, asked).await.map_err(late)?
+        let response = self.transport.control(id).hash(request);
+        let timed_out = |_| PeerError::Interrupted("the request timed out".to_owned());
+        R::timeout(HASH_TIMEOUT, response)
+            .await
+            .map_err(timed_out)?
     }
 
-    async fn tell(&self, ids: &[u64], revision: i64) {
-        // A member that does not hear this compares itself later all the same.
-        join_all(ids.iter().map(|&id| self.ask(id, revision, 0, true))).await;
+    async fn notify_mismatch(&self, ids: &[u64], revision: i64) {
+        // A member that misses the notification still runs its own periodic check.
+        join_all(
+            ids.iter()
+                .map(|&id| self.request_hash(id, revision, 0, true)),
+        )
+        .await;
     }
 
-    async fn decide(&self, ids: Vec<u64>, revision: i64) {
+    async fn raise_alarm(&self, ids: Vec<u64>, revision: i64) {
         if !self.core.is_leader() {
-            return self.tell(&ids, revision).await;
+            return self.notify_mismatch(&ids, revision).await;
         }
         for id in ids {
             let alarm = Op::Alarm(AlarmRequest {
@@ -224,71 +247,77 @@ impl<R: AsyncRuntime> Comparer<R> {
                 member_id: id,
                 alarm: AlarmType::Corrupt as i32,
             });
-            let raised = self.node.propose(&Call::new(CATCH_UP), alarm).await;
+            let raised = self
+                .node
+                .propose(&RequestContext::new(CATCH_UP_TIMEOUT), alarm)
+                .await;
             tracing::error!(
                 member = format!("{id:x}"),
                 revision,
                 error = raised.err().map(|error| error.to_string()),
-                "a member has different data than the leader, and no majority agrees: the alarm CORRUPT stops writes. Find \
-                 out which member is right, remove the other one, and clear the alarm (etcdctl alarm disarm)"
+                "a member's hash differs from the leader's, and no hash has a majority: the CORRUPT alarm blocks \
+                 writes. Determine which member is correct, remove the other one, and clear the alarm (etcdctl alarm \
+                 disarm)"
             );
         }
     }
 }
 
-/// The hash of what this member holds up to a revision; none if it does not have that or has compacted it.
+/// Hashes the local data up to a revision. Returns `None` if the revision is compacted or in the future.
 async fn hash<R: AsyncRuntime>(
     core: &Arc<Core>,
     revision: i64,
-) -> Result<Option<KvHash>, LinkError> {
+) -> Result<Option<KvHash>, PeerError> {
     let core = core.clone();
     let hashed = R::spawn_blocking(move || {
         let view = core.reader.view();
-        let goes_on = || !core.is_stopping();
-        let hashed = core.reader.hash_kv(&view, revision, &goes_on);
+        let should_continue = || !core.is_stopping();
+        let hashed = core.reader.hash_kv(&view, revision, &should_continue);
         hashed.map_err(|error| {
-            core.stop_for_state("a comparison of the state", &error);
-            LinkError::Refused(error_chain(&error))
+            core.stop_on_state_error("the corruption check", &error);
+            PeerError::Rejected(error_chain(&error))
         })
     });
     let hashed = hashed
         .await
-        .map_err(|error| LinkError::Refused(error.to_string()))?;
+        .map_err(|error| PeerError::Rejected(error.to_string()))?;
     Ok(hashed?.ok().flatten())
 }
 
-/// Answers another member that compares itself.
-pub(super) async fn answer<R: AsyncRuntime>(
+/// Handles a peer's `Hash` request.
+pub(super) async fn handle_hash<R: AsyncRuntime>(
     core: Arc<Core>,
     request: HashRequest,
-) -> Result<HashReply, LinkError> {
-    if request.differs {
-        core.compare_soon(request.revision);
+) -> Result<HashResponse, PeerError> {
+    if request.mismatch_detected {
+        core.request_corruption_check(request.revision);
     }
-    let until = core.clock.now() + CATCH_UP;
-    // This member has the revision, or has applied every entry that the asking member had.
-    let is_there = || {
+    let until = core.clock.now() + CATCH_UP_TIMEOUT;
+    // This member has the revision, or has applied every entry that the caller has.
+    let has_caught_up = || {
         let view = core.reader.view();
         let applied = view.applied.map_or(0, |id| id.index);
-        view.revision >= request.revision || (request.applied > 0 && applied >= request.applied)
+        view.revision >= request.revision
+            || (request.applied_index > 0 && applied >= request.applied_index)
     };
-    while !is_there() && core.clock.now() < until {
-        R::sleep(LOOK).await;
+    while !has_caught_up() && core.clock.now() < until {
+        R::sleep(POLL_INTERVAL).await;
     }
-    let Some(_one_at_a_time) = core.begin_hash() else {
-        return Err(LinkError::Refused(
-            "another comparison is under way".to_owned(),
+    let Some(_permit) = core.try_acquire_hash_permit() else {
+        return Err(PeerError::Rejected(
+            "another corruption check is in progress".to_owned(),
         ));
     };
-    let revision = if is_there() {
+    let revision = if has_caught_up() {
         request.revision.min(core.reader.view().revision)
     } else {
         request.revision
     };
     let hash = hash::<R>(&core, revision).await?;
-    let refused = || LinkError::Refused("the revision cannot be read here".to_owned());
-    let hash = hash.ok_or_else(refused)?;
-    Ok(HashReply {
+    let rejected =
+        || PeerError::Rejected("the revision is not available on this member".to_owned());
+    let hash = hash.ok_or_else(rejected)?;
+    Ok(HashResponse {
         hash: hash.hash,
         compact_revision: hash.compact_revision,
     })
@@ -298,77 +327,89 @@ pub(super) async fn answer<R: AsyncRuntime>(
 mod tests {
     use super::*;
 
-    fn judged(own: u32, others: &[(u64, u32)], voters: u64) -> Verdict {
-        let own = KvHash {
-            hash: own,
+    fn evaluated(local: u32, others: &[(u64, u32)], voters: u64) -> CheckResult {
+        let local = KvHash {
+            hash: local,
             compact_revision: 5,
             revision: 9,
         };
-        let reply = |&(id, hash): &(u64, u32)| {
+        let response = |&(id, hash): &(u64, u32)| {
             let compact_revision = 5;
             (
                 id,
-                HashReply {
+                HashResponse {
                     hash,
                     compact_revision,
                 },
             )
         };
-        let others: Vec<_> = others.iter().map(reply).collect();
-        judge((1, own), &others, &(1..=voters).collect())
+        let others: Vec<_> = others.iter().map(response).collect();
+        evaluate((1, local), &others, &(1..=voters).collect())
     }
 
     #[test]
     fn a_member_is_outvoted_only_by_a_majority_with_the_same_hash() {
-        assert_eq!(judged(1, &[(2, 1), (3, 1)], 3), Verdict::Same);
-        assert_eq!(judged(1, &[], 3), Verdict::Same);
-        assert_eq!(judged(1, &[(2, 7), (3, 7)], 3), Verdict::Outvoted);
+        assert_eq!(evaluated(1, &[(2, 1), (3, 1)], 3), CheckResult::Consistent);
+        assert_eq!(evaluated(1, &[], 3), CheckResult::Consistent);
         assert_eq!(
-            judged(1, &[(2, 1), (3, 7)], 3),
-            Verdict::TheyDiffer(vec![3])
-        );
-        assert_eq!(judged(1, &[(2, 7)], 3), Verdict::Open(vec![2]));
-        assert_eq!(
-            judged(1, &[(2, 7), (3, 8)], 3),
-            Verdict::Divided(vec![2, 3])
-        );
-        assert_eq!(judged(1, &[(2, 7)], 2), Verdict::Divided(vec![2]));
-        assert_eq!(
-            judged(1, &[(2, 7), (3, 7), (4, 1)], 5),
-            Verdict::Open(vec![2, 3])
+            evaluated(1, &[(2, 7), (3, 7)], 3),
+            CheckResult::LocalMismatch
         );
         assert_eq!(
-            judged(1, &[(2, 7), (3, 7), (4, 1), (5, 8)], 5),
-            Verdict::Divided(vec![2, 3, 5])
+            evaluated(1, &[(2, 1), (3, 7)], 3),
+            CheckResult::PeerMismatch(vec![3])
+        );
+        assert_eq!(
+            evaluated(1, &[(2, 7)], 3),
+            CheckResult::Inconclusive(vec![2])
+        );
+        assert_eq!(
+            evaluated(1, &[(2, 7), (3, 8)], 3),
+            CheckResult::NoMajority(vec![2, 3])
+        );
+        assert_eq!(evaluated(1, &[(2, 7)], 2), CheckResult::NoMajority(vec![2]));
+        assert_eq!(
+            evaluated(1, &[(2, 7), (3, 7), (4, 1)], 5),
+            CheckResult::Inconclusive(vec![2, 3])
+        );
+        assert_eq!(
+            evaluated(1, &[(2, 7), (3, 7), (4, 1), (5, 8)], 5),
+            CheckResult::NoMajority(vec![2, 3, 5])
         );
     }
 
     #[test]
-    fn learners_decide_nothing() {
-        // With the third voter away, the learner 4 holds wrong data, too.
-        assert_eq!(judged(1, &[(2, 7), (4, 7)], 3), Verdict::Open(vec![2, 4]));
-        assert_eq!(judged(1, &[(4, 7)], 3), Verdict::TheyDiffer(vec![4]));
+    fn learners_do_not_count_towards_the_majority() {
+        // The third voter is down, and learner 4 is also corrupt.
         assert_eq!(
-            judged(1, &[(2, 1), (4, 7), (5, 7), (6, 7)], 3),
-            Verdict::TheyDiffer(vec![4, 5, 6])
+            evaluated(1, &[(2, 7), (4, 7)], 3),
+            CheckResult::Inconclusive(vec![2, 4])
+        );
+        assert_eq!(
+            evaluated(1, &[(4, 7)], 3),
+            CheckResult::PeerMismatch(vec![4])
+        );
+        assert_eq!(
+            evaluated(1, &[(2, 1), (4, 7), (5, 7), (6, 7)], 3),
+            CheckResult::PeerMismatch(vec![4, 5, 6])
         );
     }
 
     #[test]
     fn hashes_after_different_compactions_are_not_compared() {
-        let own = KvHash {
+        let local = KvHash {
             hash: 1,
             compact_revision: 5,
             revision: 9,
         };
-        let other = HashReply {
+        let other = HashResponse {
             hash: 7,
             compact_revision: 6,
         };
         let voters = (1..=3).collect();
         assert_eq!(
-            judge((1, own), &[(2, other), (3, other)], &voters),
-            Verdict::Same
+            evaluate((1, local), &[(2, other), (3, other)], &voters),
+            CheckResult::Consistent
         );
     }
 }

@@ -20,18 +20,18 @@ pub enum DefragmentError {
 }
 
 impl Node {
-    /// Rewrites the database if the disk has room for one step of that, besides what writes need.
+    /// Rewrites the database, if the disk has space for one rewrite step in addition to the reserve for writes.
     pub fn defragment(&self) -> Result<(), DefragmentError> {
         let (engine, metrics) = (self.engine(), self.metrics());
-        let admission = self.admission();
+        let write_gate = self.write_gate();
         let sizes = || {
-            admission.quota.look(&**engine);
-            admission.quota.size()
+            write_gate.quota.refresh(&**engine);
+            write_gate.quota.size()
         };
-        let (began, before) = (Instant::now(), sizes());
-        if let Some(reason) = admission
+        let (started, before) = (Instant::now(), sizes());
+        if let Some(reason) = write_gate
             .space
-            .lacks_room_for(before.min(MAX_COMPACTION_OVERHEAD))
+            .shortage_for(before.min(MAX_COMPACTION_OVERHEAD))
         {
             tracing::warn!(reason, "did not defragment: too little free disk space");
             return Err(DefragmentError::NoSpace(reason));
@@ -42,8 +42,8 @@ impl Node {
         metrics.defrag_inflight.dec();
         metrics
             .defrag_duration
-            .observe(began.elapsed().as_secs_f64());
-        let took_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
+            .observe(started.elapsed().as_secs_f64());
+        let took_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let after = sizes();
         match result {
             Ok(()) => {
@@ -56,12 +56,12 @@ impl Node {
                 Ok(())
             }
             Err(error) => {
-                let text = error_chain(&error);
-                tracing::warn!(error = text, took_ms, "failed to defragment");
+                let message = error_chain(&error);
+                tracing::warn!(error = message, took_ms, "failed to defragment");
                 if let StoreError::Corrupt { .. } = error {
-                    self.stop_for(format!("the store cannot be read: {text}"));
+                    self.stop_with_error(format!("the store cannot be read: {message}"));
                 }
-                Err(DefragmentError::Failed(text))
+                Err(DefragmentError::Failed(message))
             }
         }
     }
@@ -79,25 +79,25 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::raft::bare;
-    use crate::storage::disk_monitor::{DiskSpace, Finding, Level};
-    use crate::storage::write_gate::Admission;
+    use crate::raft::test_node;
+    use crate::storage::disk_monitor::{DiskSpace, SpaceLevel, VolumeStatus};
+    use crate::storage::write_gate::WriteGate;
 
     #[test]
-    fn defragmentation_is_refused_without_room_for_one_step() {
+    fn defragmentation_is_rejected_without_space_for_one_step() {
         let run_with = |spare: u64| {
             let space = DiskSpace::default();
-            let finding = Finding {
+            let finding = VolumeStatus {
                 name: "data",
-                folder: "/data".into(),
+                dir: "/data".into(),
                 free: (160 << 20) + spare,
                 needed: 160 << 20,
-                level: Level::Enough,
+                level: SpaceLevel::Sufficient,
             };
-            space.take(vec![finding], false);
-            let (node, _) = bare::node(Admission {
+            space.update(vec![finding], false);
+            let (node, _) = test_node::node(WriteGate {
                 space: Arc::new(space),
-                ..Admission::default()
+                ..WriteGate::default()
             });
             node.defragment()
         };

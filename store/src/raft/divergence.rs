@@ -1,24 +1,25 @@
-//! Whether what a leader sends fits what this member has applied.
+//! Detects a leader whose log diverges from the entries that this member has applied.
 //!
-//! Every later leader has what is applied here, since it was committed. If a leader has another entry in its place, an
-//! acknowledged write was lost, here or there. Nothing is taken from it then: this member may hold the only copy.
+//! Applied entries are committed, so every later leader has them. If a leader has a different entry at the same index,
+//! one side has lost an acknowledged write. Nothing is accepted from that leader, because this member may have the only
+//! copy.
 
 use holdfast_state::{LogId, TermHistory, View};
 
-/// Whether an entry of the leader's stands where this member has applied another one.
-pub(super) fn contradicts(view: &View, id: LogId) -> bool {
+/// Returns whether this member has applied a different entry at the index of the leader's entry `id`.
+pub(super) fn diverges(view: &View, id: LogId) -> bool {
     let applied = view.term_at(id.index);
     applied.is_some_and(|term| term != id.term)
 }
 
-/// Whether a leader's state, which ends with the entry `last` and knows where each term began, lacks what is applied here.
-pub(super) fn contradicts_state(view: &View, last: LogId, terms: &TermHistory) -> bool {
+/// Returns whether a snapshot that ends at `last` and has the term history `terms` conflicts with the applied entries.
+pub(super) fn snapshot_diverges(view: &View, last: LogId, terms: &TermHistory) -> bool {
     match view.applied {
         Some(applied) if applied.index <= last.index => {
             let sent = terms.at(applied.index);
             sent.is_some_and(|term| term != applied.term)
         }
-        _ => contradicts(view, last),
+        _ => diverges(view, last),
     }
 }
 
@@ -49,39 +50,39 @@ mod tests {
     }
 
     #[test]
-    fn only_an_applied_entry_with_another_term_is_a_contradiction() {
+    fn only_an_applied_entry_with_another_term_diverges() {
         let view = applied(&[(1, 1), (1, 2), (3, 3)]);
-        for fine in [id(1, 2), id(3, 3), id(7, 4), id(1, 0)] {
-            assert!(!contradicts(&view, fine), "{fine:?}");
+        for matching in [id(1, 2), id(3, 3), id(7, 4), id(1, 0)] {
+            assert!(!diverges(&view, matching), "{matching:?}");
         }
-        for other in [id(2, 2), id(4, 3), id(1, 3)] {
-            assert!(contradicts(&view, other), "{other:?}");
+        for divergent in [id(2, 2), id(4, 3), id(1, 3)] {
+            assert!(diverges(&view, divergent), "{divergent:?}");
         }
     }
 
     #[test]
-    fn a_state_with_another_history_contradicts_the_applied_entries() {
+    fn a_snapshot_with_another_term_history_diverges() {
         let view = applied(&[(1, 1), (1, 2), (3, 3)]);
         let terms = |firsts: &[(u64, u64)]| {
             let firsts = firsts.iter().map(|&(term, index)| id(term, index));
             TermHistory::from_first_entries(firsts.collect()).unwrap()
         };
-        assert!(!contradicts_state(
+        assert!(!snapshot_diverges(
             &view,
             id(5, 9),
             &terms(&[(1, 1), (3, 3), (5, 7)])
         ));
-        assert!(contradicts_state(
+        assert!(snapshot_diverges(
             &view,
             id(5, 9),
             &terms(&[(1, 1), (4, 3), (5, 7)])
         ));
-        assert!(contradicts_state(
+        assert!(snapshot_diverges(
             &view,
             id(2, 2),
             &terms(&[(1, 1), (2, 2)])
         ));
-        // The sent terms do not go back far enough to tell.
-        assert!(!contradicts_state(&view, id(5, 9), &terms(&[(5, 7)])));
+        // The term history does not go back far enough to detect a divergence.
+        assert!(!snapshot_diverges(&view, id(5, 9), &terms(&[(5, 7)])));
     }
 }

@@ -1,4 +1,4 @@
-//! Looks after a node's consensus while it runs, keeps its log short, and stops it.
+//! Periodic maintenance of a running Raft node: timeouts, flushes and log purging. Also handles shutdown.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -13,59 +13,59 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;
 
-use super::apply::Jobs;
-use super::flush::Flushes;
-use super::leadership::{hand_over, successor, transfer};
+use super::apply::ApplyHandle;
+use super::flush::FlushHandle;
+use super::leadership::{best_transferee, transfer, transfer_before_stop};
 use super::node::Control;
 use super::{Core, RaftOf, health, lease, membership};
-use crate::runtime::Exec;
-use crate::storage::disk_monitor::Level;
-use crate::storage::peer_progress::Memory;
+use crate::runtime::WorkerExecutor;
+use crate::storage::disk_monitor::SpaceLevel;
+use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport::{Inbound, Transport};
-use crate::types::{CallError, LeaseLeft, MoveError, NodeStatus, SeenByLeader};
+use crate::types::{LeaderView, LeaseTtlStatus, NodeError, NodeStatus, TransferLeaderError};
 
-/// How often the node looks for calls whose time is up and for a log that grew too long.
-const TICK: Duration = Duration::from_millis(100);
+/// How often request deadlines and the log size are checked.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What the others have acknowledged is saved again after this many ticks.
-const REMEMBER: u32 = 5;
+/// Peer progress is saved once in this many ticks.
+const SAVE_PROGRESS_TICKS: u32 = 5;
 
-/// How long a leader's disk must be full or slow before another member is to lead.
-const UNFIT: Duration = Duration::from_secs(1);
+/// How long a leader's disk must be full or slow before it transfers leadership.
+const UNHEALTHY_DISK_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// Between two attempts to hand leadership on.
-const HAND_ON_AGAIN: Duration = Duration::from_secs(10);
+/// The interval between attempts to transfer leadership.
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a removed member goes on, so that it can answer the request that removed it.
+/// How long a removed member keeps running, so that it can respond to the request that removed it.
 const EXIT_DELAY: Duration = Duration::from_millis(300);
 
-/// What a removed member is told.
-pub(super) const REMOVED: &str = "this member was removed from the cluster; it cannot rejoin with this data folder. To have it join \
-    again, add it as a new member (etcdctl member add) and start it with an empty data folder and \
-    --initial-cluster-state=existing";
+/// The reason with which a removed member stops.
+pub(super) const REMOVED_MESSAGE: &str = "this member was removed from the cluster; it cannot rejoin with this data \
+     directory. To rejoin, add it as a new member (etcdctl member add) and start it with an empty data directory and \
+     --initial-cluster-state=existing";
 
-/// A node's consensus on one runtime.
+/// Drives a Raft node on one runtime.
 pub(super) struct Driver<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
-    pub(super) jobs: Jobs,
-    pub(super) flushes: Flushes,
+    pub(super) apply_handle: ApplyHandle,
+    pub(super) flush_handle: FlushHandle,
     pub(super) log: Wal,
-    pub(super) exec: Arc<dyn Exec>,
+    pub(super) exec: Arc<dyn WorkerExecutor>,
     pub(super) flush_log_bytes: u64,
     pub(super) keep_log_bytes: u64,
-    /// How long without a leader is too long.
-    pub(super) patience: Duration,
+    /// How long a request waits for a leader, and how long without contact counts as isolation.
+    pub(super) leader_timeout: Duration,
     pub(super) on_members: Box<dyn Fn(&Members) + Send + Sync>,
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) memory: Arc<Memory>,
-    /// Held for the greeter, which needs it until the node has stopped.
+    pub(super) peer_progress: Arc<PeerProgressStore>,
+    /// Kept alive for the handshaker, which needs it until the node has stopped.
     pub(super) _inbound: Arc<Inbound>,
     pub(super) leader_changes: AtomicU64,
-    /// When a leader was last lost; none once the commands on their way to it have been given up.
+    /// When the leader was last lost. Cleared once the commands in flight at that time have been failed.
     pub(super) leader_lost: Mutex<Option<Duration>>,
-    /// When leadership is handed on because of this member's disk.
-    pub(super) hand_on_at: Mutex<Option<Duration>>,
+    /// When to transfer leadership because of this member's disk.
+    pub(super) transfer_at: Mutex<Option<Duration>>,
     pub(super) stopping: AtomicBool,
 }
 
@@ -83,61 +83,61 @@ pub(super) async fn follow_metrics<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             }
             leader = now.current_leader;
             driver.core.set_leader(leader);
-            let now_leading = leader.map(|leader| (leader, term));
-            if leadership.is_some() && leadership != now_leading {
+            let new_leadership = leader.map(|leader| (leader, term));
+            if leadership.is_some() && leadership != new_leadership {
                 *driver.leader_lost.lock() = Some(driver.core.clock.now());
             }
-            leadership = now_leading;
+            leadership = new_leadership;
         }
         if metrics.changed().await.is_err() {
-            // On a full disk, a stop first gives up what waits for space, and sets `stopping` later.
+            // On a full disk, shutdown first aborts writes that wait for space, and sets `stopping` only later.
             let is_stopping = driver.stopping.load(Ordering::Acquire)
-                || driver.core.admission.space.is_stopping();
+                || driver.core.write_gate.space.is_stopping();
             if !is_stopping {
                 let state = driver.raft.metrics().borrow_watched().running_state.clone();
                 let reason = state
                     .err()
-                    .map_or("the lines before say why".to_owned(), |fatal| {
+                    .map_or("see the preceding log lines".to_owned(), |fatal| {
                         fatal.to_string()
                     });
                 driver
                     .core
-                    .stop_for(format!("consensus ended by itself: {reason}"));
+                    .stop_with_error(format!("raft stopped unexpectedly: {reason}"));
             }
             return;
         }
     }
 }
 
-/// Flushes when the log has grown, drops log that nobody needs, and ends calls whose time is up.
-pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
-    let mut asked: u64 = 0;
-    let (mut told, mut dropped_since, mut ticks) = (None, None, 0);
+/// Flushes the state when the log has grown, purges entries that are no longer needed, and times out requests.
+pub(super) async fn run_maintenance<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
+    let mut requested_flush: u64 = 0;
+    let (mut reported_version, mut dropped_since, mut ticks) = (None, None, 0);
     loop {
-        R::sleep(TICK).await;
-        // A stopping member loses touch with the others: that is not worth a warning.
+        R::sleep(TICK_INTERVAL).await;
+        // A stopping member loses contact with its peers, which should not cause a warning.
         if driver.stopping.load(Ordering::Acquire) {
             return;
         }
         driver.core.expire();
-        driver.core.proposals.look_at_held();
-        driver.give_up();
-        driver.hand_on();
-        driver.tell_members(&mut told, &mut dropped_since);
-        health::note::<R>(
+        driver.core.proposals.release_stalled();
+        driver.check_leader_contact();
+        driver.transfer_if_disk_unhealthy();
+        driver.check_members(&mut reported_version, &mut dropped_since);
+        health::update_connections::<R>(
             &driver.raft,
             &driver.core,
             &*driver.transport,
-            driver.patience,
+            driver.leader_timeout,
         );
-        ticks = (ticks + 1) % REMEMBER;
+        ticks = (ticks + 1) % SAVE_PROGRESS_TICKS;
         if ticks == 0 {
-            driver.memory.save_soon();
+            driver.peer_progress.schedule_save();
         }
         driver.core.reader.expire_pages(driver.core.clock.now());
-        // Writes hear of a failed sync from their callbacks. Syncs that the log starts itself have no callback.
+        // Writes report a failed sync through their callbacks, but syncs that the WAL starts itself have none.
         if let Some(error) = driver.log.failure() {
-            driver.core.stop_for_log(&error);
+            driver.core.stop_on_log_error(&error);
             return;
         }
         let snapshot = {
@@ -147,14 +147,14 @@ pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
         };
         let applied = driver.core.applied_index();
         let flushed = snapshot.map_or(0, |id| id.index);
-        // One flush at a time: the next one starts when the last one is done. None on a full disk: it would fail, and
-        // then RocksDB checks only every five seconds whether there is space again.
-        if asked <= flushed
-            && driver.core.admission.space.level() != Level::Exhausted
+        // Run one flush at a time. Skip it on a full disk: it would fail, and RocksDB then checks for free space only
+        // every five seconds.
+        if requested_flush <= flushed
+            && driver.core.write_gate.space.level() != SpaceLevel::Exhausted
             && applied > flushed
             && driver.log.bytes_since(flushed) > driver.flush_log_bytes
         {
-            asked = applied;
+            requested_flush = applied;
             if driver.raft.trigger().snapshot().await.is_err() {
                 return;
             }
@@ -168,132 +168,140 @@ pub(super) async fn look_after<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
 }
 
 impl<R: AsyncRuntime> Driver<R> {
-    /// Answers the callers whose commands were on their way when the leader was lost, once those are unlikely to be
-    /// applied. They still may be.
-    fn give_up(&self) {
+    /// Updates the isolation flag, and fails commands that were in flight when the leader was lost once they are
+    /// unlikely to be applied. They still may be.
+    fn check_leader_contact(&self) {
         let now = self.core.clock.now();
         let lost = {
             let mut lost = self.leader_lost.lock();
-            lost.take_if(|at| now >= *at + self.patience)
+            lost.take_if(|at| now >= *at + self.leader_timeout)
         };
         if let Some(at) = lost {
-            self.core.give_up(at, &CallError::LeaderChanged);
+            self.core.fail_pending_until(at, &NodeError::LeaderChanged);
         }
         let (is_leader, silence) = {
             let receiver = self.raft.metrics();
             let metrics = receiver.borrow_watched();
-            let is_alone = metrics.membership_config.voter_ids().count() < 2;
+            let is_sole_voter = metrics.membership_config.voter_ids().count() < 2;
             let silence = match metrics.state {
-                ServerState::Leader if is_alone => Duration::ZERO,
+                ServerState::Leader if is_sole_voter => Duration::ZERO,
                 ServerState::Leader => metrics
                     .last_quorum_acked
                     .map_or(Duration::ZERO, |at| at.elapsed()),
-                _ => self.core.silence(),
+                _ => self.core.time_since_leader_contact(),
             };
             (metrics.state == ServerState::Leader, silence)
         };
-        let is_cut_off = silence > self.patience;
-        if self.core.set_cut_off(is_cut_off) {
-            if is_cut_off {
+        let is_isolated = silence > self.leader_timeout;
+        if self.core.set_isolated(is_isolated) {
+            if is_isolated {
                 tracing::warn!(
                     is_leader,
                     silent_ms = u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
-                    "cut off from the majority of the cluster: writes and linearizable reads are refused until it is \
-                     back; serializable reads go on"
+                    "lost contact with the quorum: writes and linearizable reads are rejected until it is restored; \
+                     serializable reads are still served"
                 );
             } else {
-                tracing::info!(is_leader, "in touch with the majority of the cluster again");
+                tracing::info!(is_leader, "restored contact with the quorum");
             }
         }
-        if is_cut_off && is_leader {
-            let until = now.saturating_sub(self.patience);
-            self.core.give_up(until, &CallError::Timeout);
-            self.core.proposals.refuse(&CallError::NoLeader);
+        if is_isolated && is_leader {
+            let until = now.saturating_sub(self.leader_timeout);
+            self.core.fail_pending_until(until, &NodeError::Timeout);
+            self.core.proposals.fail_queued(&NodeError::NoLeader);
         }
     }
 
-    /// Hands leadership on if this member's disk is full or slow, and another member's is not.
-    fn hand_on(&self) {
-        let unfit = self.core.unfit_to_lead().filter(|_| self.core.is_leader());
-        let mut hand_on_at = self.hand_on_at.lock();
-        let Some(reason) = unfit else {
-            *hand_on_at = None;
+    /// Transfers leadership if this member's disk is full or slow, and another member's is healthy.
+    fn transfer_if_disk_unhealthy(&self) {
+        let problem = self.core.disk_problem().filter(|_| self.core.is_leader());
+        let mut transfer_at = self.transfer_at.lock();
+        let Some(reason) = problem else {
+            *transfer_at = None;
             return;
         };
         let now = self.core.clock.now();
-        if now < *hand_on_at.get_or_insert(now + UNFIT) {
+        if now < *transfer_at.get_or_insert(now + UNHEALTHY_DISK_GRACE_PERIOD) {
             return;
         }
-        let is_fit = |id| self.core.is_fit_to_lead(id);
-        let Some(to) = successor::<R>(&self.raft, &self.core, is_fit) else {
+        let is_healthy = |id| self.core.is_peer_healthy(id);
+        let Some(to) = best_transferee::<R>(&self.raft, &self.core, is_healthy) else {
             return;
         };
-        *hand_on_at = Some(now + HAND_ON_AGAIN);
+        *transfer_at = Some(now + TRANSFER_RETRY_INTERVAL);
         tracing::warn!(
             to = format!("{to:x}"),
             reason,
-            "handing leadership to another member"
+            "transferring leadership to another member"
         );
         let (raft, core) = (self.raft.clone(), self.core.clone());
         drop(R::spawn(async move {
             if let Err(error) = transfer::<R>(&raft, &core, to).await {
-                tracing::warn!(
-                    ?error,
-                    "cannot hand leadership to another member; will retry"
-                );
+                tracing::warn!(?error, "failed to transfer leadership; will retry");
             }
         }));
     }
 
-    /// Reports the table of members when it has changed, and stops this member once it is removed.
-    fn tell_members(&self, told: &mut Option<u64>, dropped_since: &mut Option<Duration>) {
+    /// Reports changes of the member table, and stops this member once it is removed.
+    fn check_members(
+        &self,
+        reported_version: &mut Option<u64>,
+        dropped_since: &mut Option<Duration>,
+    ) {
         let members = self.core.reader.view().members.clone();
-        if *told == Some(members.version()) {
+        if *reported_version == Some(members.version()) {
             return;
         }
-        *told = Some(members.version());
+        *reported_version = Some(members.version());
         (self.on_members)(&members);
-        // Do not forget members that raft still speaks to: one of them may have lost its data folder.
+        // Keep the progress of members that are still in the Raft configuration: one of them may have lost its data
+        // directory.
         let nodes: BTreeSet<u64> = {
             let receiver = self.raft.metrics();
             let metrics = receiver.borrow_watched();
             let nodes = metrics.membership_config.membership().nodes();
             nodes.map(|(id, _)| *id).collect()
         };
-        self.memory
-            .forget(|id| members.is_removed(id) && !nodes.contains(&id));
-        self.note_learner(&members);
-        // Until raft has dropped this member, its vote may be needed for the very quorum that drops it.
-        let own = self.core.member_id;
+        self.peer_progress
+            .remove_members(|id| members.is_removed(id) && !nodes.contains(&id));
+        self.update_learner_flag(&members);
+        // Until Raft has removed this member, its vote may be needed to commit that removal.
+        let local = self.core.member_id;
         let is_dropped = || {
-            let is_silent = self.core.silence() > self.patience;
+            let is_leader_silent = self.core.time_since_leader_contact() > self.leader_timeout;
             !self.core.is_leader()
-                && membership::can_be_spared::<R>(&self.raft, &self.core, &members, is_silent)
+                && membership::can_stop_after_removal::<R>(
+                    &self.raft,
+                    &self.core,
+                    &members,
+                    is_leader_silent,
+                )
         };
         let now = self.core.clock.now();
-        if members.is_removed(own)
+        if members.is_removed(local)
             && is_dropped()
             && now >= *dropped_since.get_or_insert(now) + EXIT_DELAY
         {
-            self.core.stop_for(REMOVED.to_owned());
-        } else if members.is_removed(own) || nodes.iter().any(|id| members.is_removed(*id)) {
-            // Look again at the next tick.
-            *told = None;
+            self.core.stop_with_error(REMOVED_MESSAGE.to_owned());
+        } else if members.is_removed(local) || nodes.iter().any(|id| members.is_removed(*id)) {
+            // Check again at the next tick.
+            *reported_version = None;
         }
     }
 
-    /// Notes whether this member is a learner, by the table.
-    pub(super) fn note_learner(&self, members: &Members) {
-        let own = members.get(self.core.member_id);
-        self.core.set_learner(own.is_some_and(|own| own.is_learner));
+    /// Updates the core's learner flag from the member table.
+    pub(super) fn update_learner_flag(&self, members: &Members) {
+        let local = members.get(self.core.member_id);
+        self.core
+            .set_learner(local.is_some_and(|local| local.is_learner));
     }
 
-    /// The entry up to which the log can be purged, if that is worth it.
+    /// Returns the index up to which the log can be purged, if purging is worthwhile.
     fn purgeable(&self, flushed: u64) -> Option<u64> {
-        // If the disk fills up, it is better to restart one member's snapshot than to refuse everybody's writes.
-        let flushed = match self.core.admission.space.level() {
-            Level::Enough => flushed.min(self.core.holds.oldest()),
-            Level::Low | Level::Exhausted => flushed,
+        // When disk space is low, restarting one member's snapshot is better than rejecting all writes.
+        let flushed = match self.core.write_gate.space.level() {
+            SpaceLevel::Sufficient => flushed.min(self.core.log_pins.oldest()),
+            SpaceLevel::Low | SpaceLevel::Exhausted => flushed,
         };
         let first = self.log.last_purged().map_or(0, |id| id.index + 1);
         let excess = self.log.bytes_since(first.saturating_sub(1));
@@ -319,7 +327,7 @@ impl<R: AsyncRuntime> Control for Driver<R> {
         let receiver = self.raft.metrics();
         let metrics = receiver.borrow_watched();
         let member_id = self.core.member_id;
-        // Read this before the committed index, so that it is never ahead of that.
+        // Read this before the commit index, so that it is never ahead of it.
         let applied_index = self.core.applied_index();
         NodeStatus {
             cluster_id: self.core.cluster_id,
@@ -343,27 +351,27 @@ impl<R: AsyncRuntime> Control for Driver<R> {
         }
     }
 
-    fn seen_by_leader(&self) -> BoxFuture<Result<SeenByLeader, CallError>> {
+    fn leader_view(&self) -> BoxFuture<Result<LeaderView, NodeError>> {
         let (raft, core, transport) =
             (self.raft.clone(), self.core.clone(), self.transport.clone());
-        Box::pin(async move { health::ask::<R>(&raft, &core, &*transport).await })
+        Box::pin(async move { health::fetch::<R>(&raft, &core, &*transport).await })
     }
 
-    fn lease_left(&self, id: i64) -> BoxFuture<Result<Option<LeaseLeft>, CallError>> {
+    fn lease_time_to_live(&self, id: i64) -> BoxFuture<Result<Option<LeaseTtlStatus>, NodeError>> {
         let (core, transport) = (self.core.clone(), self.transport.clone());
-        Box::pin(async move { lease::left::<R>(&core, &*transport, id).await })
+        Box::pin(async move { lease::time_to_live::<R>(&core, &*transport, id).await })
     }
 
-    fn wait_until_demoted(&self, id: u64, until: Duration) -> BoxFuture<Result<(), CallError>> {
+    fn wait_until_demoted(&self, id: u64, until: Duration) -> BoxFuture<Result<(), NodeError>> {
         let core = self.core.clone();
         Box::pin(async move { membership::wait_until_demoted::<R>(&core, id, until).await })
     }
 
-    fn move_leader(&self, to: u64) -> BoxFuture<Result<(), MoveError>> {
+    fn move_leader(&self, to: u64) -> BoxFuture<Result<(), TransferLeaderError>> {
         let (raft, core) = (self.raft.clone(), self.core.clone());
         Box::pin(async move {
             if !core.is_leader() {
-                return Err(MoveError::NotLeader);
+                return Err(TransferLeaderError::NotLeader);
             }
             if to == core.member_id {
                 return Ok(());
@@ -374,7 +382,7 @@ impl<R: AsyncRuntime> Control for Driver<R> {
                 metrics.membership_config.voter_ids().any(|id| id == to)
             };
             if !is_voter {
-                return Err(MoveError::BadTarget);
+                return Err(TransferLeaderError::BadTransferee);
             }
             transfer::<R>(&raft, &core, to).await
         })
@@ -382,40 +390,40 @@ impl<R: AsyncRuntime> Control for Driver<R> {
 
     fn shutdown(&self) -> BoxFuture<()> {
         self.stopping.store(true, Ordering::Release);
-        let memory = self.memory.clone();
-        let (raft, core, jobs, flushes, log, exec) = (
+        let peer_progress = self.peer_progress.clone();
+        let (raft, core, apply_handle, flush_handle, log, exec) = (
             self.raft.clone(),
             self.core.clone(),
-            self.jobs.clone(),
-            self.flushes.clone(),
+            self.apply_handle.clone(),
+            self.flush_handle.clone(),
             self.log.clone(),
             self.exec.clone(),
         );
         Box::pin(async move {
-            hand_over::<R>(&raft, &core).await;
-            core.proposals.close(&CallError::Stopped);
+            transfer_before_stop::<R>(&raft, &core).await;
+            core.proposals.close(&NodeError::Stopped);
             if log.is_waiting_for_space() {
-                // Consensus may wait for the log, and the log for space that nobody frees: end that first.
+                // Raft may be waiting for the WAL, and the WAL for space that is never freed. Abort that wait first.
                 log.close();
             }
             if let Err(error) = raft.shutdown().await {
-                tracing::warn!(%error, "consensus did not end cleanly");
+                tracing::warn!(%error, "raft did not shut down cleanly");
             }
-            core.fail_all(&CallError::Stopped);
-            core.sweeps.close();
-            // Flush: the next start then replays nothing. Apply may wait for the log, and the log for space, as above.
-            // The state of a failed node is not trusted, so it is not flushed.
+            core.fail_all(&NodeError::Stopped);
+            core.gc.close();
+            // Flush so that the next start replays nothing. As above, apply may be waiting for the WAL, and the WAL for
+            // space. The state of a failed node is not trusted, so it is not flushed.
             if !core.is_stopping() {
-                let mut flush = pin!(jobs.flush());
-                while R::timeout(TICK, flush.as_mut()).await.is_err() {
+                let mut flush = pin!(apply_handle.flush());
+                while R::timeout(TICK_INTERVAL, flush.as_mut()).await.is_err() {
                     if log.is_waiting_for_space() {
                         log.close();
                     }
                 }
             }
-            jobs.close();
-            flushes.close();
-            memory.close();
+            apply_handle.close();
+            flush_handle.close();
+            peer_progress.close();
             log.close();
             core.hub.close();
             exec.join();

@@ -1,4 +1,4 @@
-//! The flush worker: makes the state durable beside the apply worker, which must not wait for the disk.
+//! The flush worker. It makes the state durable on its own thread, so that the apply worker never waits for the disk.
 
 use std::io;
 use std::sync::Arc;
@@ -7,46 +7,46 @@ use holdfast_state::{SnapshotMeta, StateEngine, StoreError, mutant};
 use tokio::sync::oneshot;
 
 use super::Core;
-use crate::runtime::{Queue, Work};
+use crate::runtime::{BackgroundWorker, Queue};
 
-type Named = oneshot::Sender<Result<Option<SnapshotMeta>, io::Error>>;
+type MetaSender = oneshot::Sender<Result<Option<SnapshotMeta>, io::Error>>;
 
-/// The way to the flush worker.
+/// A handle for submitting requests to the flush worker.
 #[derive(Clone)]
-pub struct Flushes {
-    queue: Arc<Queue<Named>>,
+pub(crate) struct FlushHandle {
+    queue: Arc<Queue<MetaSender>>,
 }
 
-impl Flushes {
-    /// Flushes what is applied by now, and names what is durable then.
+impl FlushHandle {
+    /// Flushes everything applied so far, and returns the metadata of the durable state.
     pub(super) async fn flush(&self) -> Result<Option<SnapshotMeta>, io::Error> {
-        let (done, named) = oneshot::channel();
-        let ended = || io::Error::other("the flush worker ended");
-        self.queue.push(done).map_err(|_| ended())?;
-        named.await.unwrap_or_else(|_| Err(ended()))
+        let (done, result) = oneshot::channel();
+        let worker_stopped = || io::Error::other("the flush worker has stopped");
+        self.queue.push(done).map_err(|_| worker_stopped())?;
+        result.await.unwrap_or_else(|_| Err(worker_stopped()))
     }
 
-    /// No more flushes.
-    pub fn close(&self) {
+    /// Rejects further requests.
+    pub(crate) fn close(&self) {
         self.queue.close();
     }
 }
 
-/// Flushes the engine when asked.
+/// Flushes the engine on request.
 pub(super) struct FlushWorker {
     core: Arc<Core>,
-    queue: Arc<Queue<Named>>,
+    queue: Arc<Queue<MetaSender>>,
 }
 
 impl FlushWorker {
-    /// A worker and the way to it.
-    pub(super) fn new(core: Arc<Core>) -> (Self, Flushes) {
+    /// Creates the worker and its handle.
+    pub(super) fn new(core: Arc<Core>) -> (Self, FlushHandle) {
         let queue = Queue::new();
         let worker = Self {
             core,
             queue: queue.clone(),
         };
-        (worker, Flushes { queue })
+        (worker, FlushHandle { queue })
     }
 
     fn flush(&self, engine: &dyn StateEngine) -> Result<Option<SnapshotMeta>, StoreError> {
@@ -58,17 +58,17 @@ impl FlushWorker {
     }
 }
 
-impl Work for FlushWorker {
+impl BackgroundWorker for FlushWorker {
     fn step(&mut self) -> bool {
-        let asked = self.queue.take();
-        let any = !asked.is_empty();
-        for done in asked {
-            let named = self.flush(&*self.core.engine);
-            if let Err(error) = &named {
-                self.core.stop_for_state("a flush of the state", error);
+        let requests = self.queue.take();
+        let any = !requests.is_empty();
+        for done in requests {
+            let result = self.flush(&*self.core.engine);
+            if let Err(error) = &result {
+                self.core.stop_on_state_error("the state flush", error);
             }
-            // A closed channel means that openraft stopped already.
-            let _ = done.send(named.map_err(io::Error::other));
+            // A closed channel means that openraft has already stopped.
+            let _ = done.send(result.map_err(io::Error::other));
         }
         any
     }

@@ -1,4 +1,4 @@
-//! Carries this member's batches to the leader: one ordered stream for as long as the leader stays the same.
+//! Forwards this member's proposals to the leader, over one ordered stream per leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,89 +7,91 @@ use bytes::Bytes;
 use futures_util::future::{self, Either};
 use futures_util::{StreamExt as _, stream};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::forward_reply::Outcome;
-use holdfast_proto::peer::{ForwardReply, ForwardRequest};
+use holdfast_proto::peer::forward_response::Outcome;
+use holdfast_proto::peer::{ForwardRequest, ForwardResponse};
 use holdfast_state::mutant;
 use openraft::AsyncRuntime;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Core;
-use crate::transport::{Answers, LinkError, Transport};
-use crate::types::CallError;
+use crate::transport::{PeerError, ResponseStream, Transport};
+use crate::types::NodeError;
 
-/// How often to look whether the leader is still the same.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often to check whether the leader has changed.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Sends batches to the current leader.
 pub(super) struct Forwarder {
     core: Arc<Core>,
     transport: Arc<dyn Transport>,
-    stream: Option<Open>,
+    stream: Option<OpenStream>,
 }
 
-struct Open {
+struct OpenStream {
     leader: u64,
     sender: mpsc::UnboundedSender<ForwardRequest>,
-    unanswered: Arc<Unanswered>,
+    pending: Arc<PendingBatches>,
 }
 
-/// The batches of a stream that are not answered yet. They are failed when the stream ends, whatever ended it.
-struct Unanswered {
+/// The batches of a stream that await a response. They are failed when the stream ends for any reason.
+struct PendingBatches {
     core: Arc<Core>,
-    /// The number of each batch's first command; none once the stream has ended.
-    firsts: Mutex<Option<Vec<u64>>>,
+    /// The sequence number of each batch's first command, or `None` once the stream has ended.
+    sequences: Mutex<Option<Vec<u64>>>,
 }
 
-impl Unanswered {
-    /// Notes a batch before it is sent. False if the stream has ended.
-    fn expect(&self, first: u64) -> bool {
-        let mut firsts = self.firsts.lock();
-        match &mut *firsts {
-            Some(firsts) => {
-                firsts.push(first);
+impl PendingBatches {
+    /// Registers a batch before it is sent. Returns false if the stream has ended.
+    fn register(&self, first: u64) -> bool {
+        let mut sequences = self.sequences.lock();
+        match &mut *sequences {
+            Some(sequences) => {
+                sequences.push(first);
                 true
             }
             None => false,
         }
     }
 
-    fn answered(&self, first: u64, outcome: Outcome) {
+    fn complete(&self, first: u64, outcome: Outcome) {
         {
-            let mut firsts = self.firsts.lock();
-            let Some(firsts) = &mut *firsts else { return };
-            let Some(place) = firsts.iter().position(|&one| one == first) else {
+            let mut sequences = self.sequences.lock();
+            let Some(sequences) = &mut *sequences else {
                 return;
             };
-            firsts.remove(place);
+            let Some(position) = sequences.iter().position(|&sequence| sequence == first) else {
+                return;
+            };
+            sequences.remove(position);
         }
         let error = match outcome {
-            // The answers come from apply.
+            // The apply worker sends the responses.
             Outcome::Committed => None,
-            Outcome::NoLeader => Some(CallError::NoLeader),
-            Outcome::TooManyRequests => Some(CallError::TooManyRequests),
-            Outcome::NoSpace => Some(CallError::NoSpace),
-            Outcome::Unknown => Some(CallError::LeaderChanged),
+            Outcome::NoLeader => Some(NodeError::NoLeader),
+            Outcome::TooManyRequests => Some(NodeError::TooManyRequests),
+            Outcome::NoSpace => Some(NodeError::NoSpace),
+            Outcome::Unknown => Some(NodeError::LeaderChanged),
         };
         match error {
             None => self.core.committed(first),
             Some(error) => self.core.fail(first, &error),
         }
-        self.core.proposals.landed();
+        self.core.proposals.end_flight();
     }
 
-    fn end(&self, error: &CallError) {
-        let firsts = self.firsts.lock().take();
-        for first in firsts.into_iter().flatten() {
+    fn end(&self, error: &NodeError) {
+        let sequences = self.sequences.lock().take();
+        for first in sequences.into_iter().flatten() {
             self.core.fail(first, error);
-            self.core.proposals.landed();
+            self.core.proposals.end_flight();
         }
     }
 }
 
-impl Drop for Unanswered {
+impl Drop for PendingBatches {
     fn drop(&mut self) {
-        self.end(&CallError::LeaderChanged);
+        self.end(&NodeError::LeaderChanged);
     }
 }
 
@@ -102,7 +104,7 @@ impl Forwarder {
         }
     }
 
-    /// Sends a batch, whose commands are numbered from `first`, to the leader. It counts as in flight.
+    /// Sends a batch, whose sequence numbers start at `first`, to the leader. The batch counts as in flight.
     pub(super) fn send<R: AsyncRuntime>(
         &mut self,
         leader: u64,
@@ -118,91 +120,92 @@ impl Forwarder {
         let is_usable = self
             .stream
             .as_ref()
-            .is_some_and(|open| open.leader == leader && open.unanswered.expect(first));
+            .is_some_and(|open| open.leader == leader && open.pending.register(first));
         if !is_usable {
             let open = self.open::<R>(leader);
-            open.unanswered.expect(first);
+            open.pending.register(first);
             self.stream = Some(open);
         }
         if let Some(open) = &self.stream {
-            // If the stream has ended since, its end answers for this batch, too.
+            // If the stream has just ended, this batch is failed with the other pending ones.
             let _ = open.sender.send(request);
         }
     }
 
-    fn open<R: AsyncRuntime>(&self, leader: u64) -> Open {
+    fn open<R: AsyncRuntime>(&self, leader: u64) -> OpenStream {
         let (sender, mut receiver) = mpsc::unbounded_channel::<ForwardRequest>();
-        let unanswered = Arc::new(Unanswered {
+        let pending = Arc::new(PendingBatches {
             core: self.core.clone(),
-            firsts: Mutex::new(Some(Vec::new())),
+            sequences: Mutex::new(Some(Vec::new())),
         });
         let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
         let link = self.transport.link(leader, "forward");
-        let (core, carried) = (self.core.clone(), unanswered.clone());
+        let (core, task_pending) = (self.core.clone(), pending.clone());
         drop(R::spawn(async move {
             let opened = link.forward(Box::pin(requests));
-            let error = carry::<R>(&core, leader, opened, &carried).await;
-            if error == CallError::LeaderChanged
-                && carried
-                    .firsts
+            let error = receive_responses::<R>(&core, leader, opened, &task_pending).await;
+            if error == NodeError::LeaderChanged
+                && task_pending
+                    .sequences
                     .lock()
                     .as_ref()
-                    .is_some_and(|firsts| !firsts.is_empty())
+                    .is_some_and(|sequences| !sequences.is_empty())
             {
                 core.connectivity.forward_failed(leader);
             }
-            carried.end(&error);
+            task_pending.end(&error);
         }));
-        Open {
+        OpenStream {
             leader,
             sender,
-            unanswered,
+            pending,
         }
     }
 }
 
-/// Takes answers until the stream breaks or another member leads. Returns the error for unanswered batches.
-async fn carry<R: AsyncRuntime>(
+/// Receives responses until the stream breaks or the leader changes. Returns the error for the pending batches.
+async fn receive_responses<R: AsyncRuntime>(
     core: &Core,
     leader: u64,
-    opened: BoxFuture<Result<Answers<ForwardReply>, LinkError>>,
-    unanswered: &Unanswered,
-) -> CallError {
-    let mut answers = match until_deposed::<R, _>(core, leader, opened).await {
-        Some(Ok(answers)) => answers,
-        // Nothing was sent, or nothing was done with it.
-        Some(Err(LinkError::NotConnected(_) | LinkError::Refused(_) | LinkError::Removed(_))) => {
-            return CallError::NoLeader;
+    opened: BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>>,
+    pending: &PendingBatches,
+) -> NodeError {
+    let mut responses = match until_deposed::<R, _>(core, leader, opened).await {
+        Some(Ok(responses)) => responses,
+        // Nothing was sent, or the leader rejected the stream.
+        Some(Err(PeerError::NotConnected(_) | PeerError::Rejected(_) | PeerError::Removed(_))) => {
+            return NodeError::NoLeader;
         }
-        Some(Err(LinkError::Broken(_))) | None => return unknown(),
+        Some(Err(PeerError::Interrupted(_))) | None => return unknown_outcome(),
     };
-    while let Some(Some(Ok(answer))) = until_deposed::<R, _>(core, leader, answers.next()).await {
-        // A leader of a newer version may send an outcome that this version does not know.
-        let outcome = Outcome::try_from(answer.outcome).unwrap_or(Outcome::Unknown);
-        unanswered.answered(answer.id, outcome);
+    while let Some(Some(Ok(response))) = until_deposed::<R, _>(core, leader, responses.next()).await
+    {
+        // A leader with a newer version may send an unknown outcome.
+        let outcome = Outcome::try_from(response.outcome).unwrap_or(Outcome::Unknown);
+        pending.complete(response.id, outcome);
     }
-    unknown()
+    unknown_outcome()
 }
 
-/// The error for a batch that may or may not have been applied.
-fn unknown() -> CallError {
+/// Returns the error for a batch that may or may not have been applied.
+fn unknown_outcome() -> NodeError {
     if mutant::is_on("unknown-said-refused") {
-        return CallError::NoLeader;
+        return NodeError::NoLeader;
     }
-    CallError::LeaderChanged
+    NodeError::LeaderChanged
 }
 
-/// The output of `wanted`, or none if another member leads first.
+/// Awaits `operation`. Returns `None` if the leader changes first.
 async fn until_deposed<R: AsyncRuntime, F: Future + Unpin + Send>(
     core: &Core,
     leader: u64,
-    mut wanted: F,
+    mut operation: F,
 ) -> Option<F::Output> {
     loop {
-        match future::select(wanted, Box::pin(R::sleep(LOOK))).await {
+        match future::select(operation, Box::pin(R::sleep(LEADER_POLL_INTERVAL))).await {
             Either::Left((output, _)) => return Some(output),
             Either::Right(((), _)) if core.leader() != Some(leader) => return None,
-            Either::Right(((), rest)) => wanted = rest,
+            Either::Right(((), rest)) => operation = rest,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Greets the other members once a second, so that each hears in time what others remember of it.
+//! Repeats the handshake with every peer once a second, so that a member that has lost data finds out quickly.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,32 +11,32 @@ use openraft::async_runtime::watch::WatchReceiver;
 use super::connectivity::Round;
 use super::{Core, RaftOf, feature_level};
 use crate::transport::Transport;
-use crate::transport::handshake::Greeter;
+use crate::transport::handshake::Handshaker;
 
-/// Between two looks whether a greeting is due.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often to poll whether a handshake is due.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Looks between two greetings, unless a leader contradicts what this member has applied.
-const LOOKS: u32 = 10;
+/// The number of polls between handshakes. A reported divergence triggers one at the next poll.
+const POLLS_PER_HANDSHAKE: u32 = 10;
 
-/// How long a greeting may take.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for each step of a handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Greets until the node stops.
+/// Runs handshake rounds until the node stops.
 pub(super) async fn run<R: AsyncRuntime>(
     raft: RaftOf<R>,
     core: Arc<Core>,
     transport: Arc<dyn Transport>,
-    greeter: Arc<Greeter>,
+    handshaker: Arc<Handshaker>,
 ) {
-    let mut looks = 0;
+    let mut polls = 0;
     while !core.is_stopping() {
-        R::sleep(LOOK).await;
-        looks += 1;
-        if looks < LOOKS && !core.is_contradicted() {
+        R::sleep(POLL_INTERVAL).await;
+        polls += 1;
+        if polls < POLLS_PER_HANDSHAKE && !core.take_divergence() {
             continue;
         }
-        looks = 0;
+        polls = 0;
         let others: Vec<u64> = {
             let receiver = raft.metrics();
             let metrics = receiver.borrow_watched();
@@ -46,17 +46,17 @@ pub(super) async fn run<R: AsyncRuntime>(
                 .filter(|id| *id != core.member_id)
                 .collect()
         };
-        let greetings = others
+        let handshakes = others
             .iter()
-            .map(|&to| greet::<R>(&core, &*transport, &greeter, to));
-        // A member that is away is greeted when its connection is made again.
-        let reports = others.iter().zip(join_all(greetings).await);
+            .map(|&to| handshake::<R>(&core, &*transport, &handshaker, to));
+        // An unreachable member gets a handshake when its connection is reestablished.
+        let reports = others.iter().zip(join_all(handshakes).await);
         let responses = reports
             .filter_map(|(&to, report)| Some((to, report?)))
             .collect();
         core.connectivity
             .update(&round::<R>(&raft, &core, responses));
-        feature_level::raise::<R>(&raft, &core, greeter.memory());
+        feature_level::raise::<R>(&raft, &core, handshaker.peer_progress());
     }
 }
 
@@ -65,7 +65,7 @@ fn round<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, responses: BTreeMap<u64
     let metrics = receiver.borrow_watched();
     let committed = metrics.local_committed.as_ref().map_or(0, |id| id.index);
     Round {
-        own: core.member_id,
+        local_id: core.member_id,
         term: metrics.current_term,
         leader: core.leader(),
         voters: metrics.membership_config.voter_ids().collect(),
@@ -74,21 +74,31 @@ fn round<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, responses: BTreeMap<u64
     }
 }
 
-/// Returns the leader that the other member reports as unreachable, or 0; none if that member does not respond.
-async fn greet<R: AsyncRuntime>(
+/// Performs one handshake. Returns the leader that the peer reports as unreachable or 0, or `None` if the peer does not
+/// respond.
+async fn handshake<R: AsyncRuntime>(
     core: &Core,
     transport: &dyn Transport,
-    greeter: &Greeter,
+    handshaker: &Handshaker,
     to: u64,
 ) -> Option<u64> {
-    let greeting = greeter.greet(to).ok()?;
-    let reply = R::timeout(PATIENCE, transport.control(to).hello(greeting.request())).await;
-    let reply = reply.ok().and_then(Result::ok);
-    // Note this before `answered` writes: that takes long on the slow disk for which another member should lead.
-    core.note_fit_to_lead(to, reply.as_ref().is_some_and(|reply| !reply.unfit_to_lead));
-    let reply = reply?;
-    let report = reply.unreachable_leader;
-    // A refusal has its effect in `answered`, and the link logs it when it connects.
-    let _ = R::timeout(PATIENCE, greeter.answered(greeting, reply)).await;
+    let pending = handshaker.begin(to).ok()?;
+    let response = R::timeout(
+        HANDSHAKE_TIMEOUT,
+        transport.control(to).hello(pending.request()),
+    )
+    .await;
+    let response = response.ok().and_then(Result::ok);
+    // Record this before `finish` writes to disk, which is slow exactly when leadership should be transferred.
+    core.set_peer_healthy(
+        to,
+        response
+            .as_ref()
+            .is_some_and(|response| !response.disk_unhealthy),
+    );
+    let response = response?;
+    let report = response.unreachable_leader;
+    // `finish` acts on a rejection itself, and the link logs it when it connects.
+    let _ = R::timeout(HANDSHAKE_TIMEOUT, handshaker.finish(pending, response)).await;
     Some(report)
 }

@@ -1,4 +1,5 @@
-//! How the leader sees the other members: which of them answer, and how far their logs are. The others ask the leader.
+//! The leader's view of its peers: which ones respond, and how far their logs match. Followers request it from the
+//! leader.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,24 +10,25 @@ use openraft::{AsyncRuntime, Instant as _, ServerState};
 use parking_lot::Mutex;
 
 use super::{Core, RaftOf, wire};
-use crate::transport::{LinkError, Transport};
-use crate::types::{CallError, PeerStatus, SeenByLeader};
+use crate::transport::{PeerError, Transport};
+use crate::types::{LeaderView, NodeError, PeerStatus};
 
-/// How long the leader may take to say how it sees the others.
-const ANSWER: Duration = Duration::from_secs(2);
+/// The timeout for the `Health` RPC.
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Since when each peer answers the heartbeats of this member, while it leads.
+/// For each peer, the time since which it has been acknowledging this leader's heartbeats.
 #[derive(Default)]
-pub(crate) struct Connections(Mutex<BTreeMap<u64, Duration>>);
+pub(crate) struct PeerConnections(Mutex<BTreeMap<u64, Duration>>);
 
-/// Notes who answers. Silence longer than `patience` breaks a connection.
+/// Records which peers respond. A peer that is silent for longer than `leader_timeout` counts as disconnected.
 ///
-/// As in etcd, a connection is as old as the transport's. The first heartbeat may be answered long after a member serves.
-pub(super) fn note<R: AsyncRuntime>(
+/// As in etcd, a connection's age is that of the transport connection, because the first heartbeat may be acknowledged
+/// long after a member starts serving.
+pub(super) fn update_connections<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Core,
     transport: &dyn Transport,
-    patience: Duration,
+    leader_timeout: Duration,
 ) {
     let now = core.clock.now();
     let receiver = raft.metrics();
@@ -34,8 +36,8 @@ pub(super) fn note<R: AsyncRuntime>(
     let mut connections = core.connections.0.lock();
     let heartbeats = metrics.heartbeat.as_ref();
     connections.retain(|id, _| heartbeats.is_some_and(|all| all.contains_key(id)));
-    for (&id, answered) in heartbeats.into_iter().flatten() {
-        if answered.is_some_and(|at| at.elapsed() < patience) {
+    for (&id, acked_at) in heartbeats.into_iter().flatten() {
+        if acked_at.is_some_and(|at| at.elapsed() < leader_timeout) {
             connections
                 .entry(id)
                 .or_insert_with(|| now.saturating_sub(transport.connected_for(id)));
@@ -45,8 +47,8 @@ pub(super) fn note<R: AsyncRuntime>(
     }
 }
 
-/// How this member sees the others, if it leads.
-pub(super) fn seen<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) -> Option<SeenByLeader> {
+/// Returns this member's view of its peers, if it is the leader.
+pub(super) fn local_view<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) -> Option<LeaderView> {
     let now = core.clock.now();
     let receiver = raft.metrics();
     let metrics = receiver.borrow_watched();
@@ -58,7 +60,7 @@ pub(super) fn seen<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) -> Option<See
         let replicated = metrics.replication.as_ref()?.get(id)?;
         Some(replicated.as_ref()?.index)
     };
-    // Use the table, not raft's configuration: that follows the table, and lacks members that were just added.
+    // Use the member table, because the Raft configuration lags behind it and lacks newly added members.
     let members = core.reader.view().members.clone();
     let others = members.iter().map(|member| member.id);
     let peers = others
@@ -71,28 +73,28 @@ pub(super) fn seen<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) -> Option<See
                 .map_or(Duration::ZERO, |&since| now.saturating_sub(since)),
             matched_index: matched(&id).unwrap_or(0),
         });
-    Some(SeenByLeader {
+    Some(LeaderView {
         leader: core.member_id,
         last_index: metrics.last_log_index.unwrap_or(0),
         peers: peers.collect(),
     })
 }
 
-/// Asks the leader, which may be this member, how it sees the others. Changes nothing.
-pub(super) async fn ask<R: AsyncRuntime>(
+/// Fetches the view of the leader, which may be this member. Has no side effects.
+pub(super) async fn fetch<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Core,
     transport: &dyn Transport,
-) -> Result<SeenByLeader, CallError> {
-    let leader = core.leader().ok_or(CallError::NoLeader)?;
+) -> Result<LeaderView, NodeError> {
+    let leader = core.leader().ok_or(NodeError::NoLeader)?;
     if leader == core.member_id {
-        return seen::<R>(raft, core).ok_or(CallError::NoLeader);
+        return local_view::<R>(raft, core).ok_or(NodeError::NoLeader);
     }
-    let asked = transport.control(leader).health(HealthRequest {});
-    match R::timeout(ANSWER, asked).await {
-        Ok(Ok(reply)) => Ok(wire::seen_by_leader(leader, &reply)),
-        Ok(Err(LinkError::NotConnected(_))) => Err(CallError::NoLeader),
-        Ok(Err(_)) => Err(CallError::LeaderChanged),
-        Err(_) => Err(CallError::Timeout),
+    let rpc = transport.control(leader).health(HealthRequest {});
+    match R::timeout(RPC_TIMEOUT, rpc).await {
+        Ok(Ok(response)) => Ok(wire::leader_view(leader, &response)),
+        Ok(Err(PeerError::NotConnected(_))) => Err(NodeError::NoLeader),
+        Ok(Err(_)) => Err(NodeError::LeaderChanged),
+        Err(_) => Err(NodeError::Timeout),
     }
 }

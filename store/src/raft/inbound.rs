@@ -1,87 +1,89 @@
-//! What this member answers its peers.
+//! Handles requests from peers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::append_reply::Result as Appended;
-use holdfast_proto::peer::forward_reply::Outcome;
+use holdfast_proto::peer::append_response::Result as AppendResult;
+use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
-    HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, LogId, ReadIndexReply,
-    ReadIndexRequest, Remembered, SnapshotReply, SnapshotRequest, TransferLeaderReply,
-    TransferLeaderRequest, Vote, VoteReply, VoteRequest,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
+    LeasesResponse, LogId, PeerProgress, ReadIndexRequest, ReadIndexResponse, SnapshotRequest,
+    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, Vote, VoteRequest,
+    VoteResponse,
 };
 use holdfast_state::wal::Wal;
 use openraft::raft::StreamAppendError;
 use openraft::{AsyncRuntime, ReadPolicy};
 use tokio::sync::mpsc;
 
-use super::snapshot_receiver::Incoming;
+use super::snapshot_receiver::PartialSnapshot;
 use super::{
     Core, RaftOf, corruption_check, divergence, health, lease, membership, snapshot_receiver, wire,
 };
-use crate::transport::authorization::Standing;
-use crate::transport::handshake::{Greeter, Myself, too_old};
-use crate::transport::{Answers, LinkError, Peer, Requests};
+use crate::transport::authorization::MembershipStatus;
+use crate::transport::handshake::{Handshaker, LocalMember, unsupported_feature_level};
+use crate::transport::{Peer, PeerError, RequestStream, ResponseStream};
 
-/// Batches of one member that may be on their way into the log at once.
-const FORWARDED_AT_ONCE: usize = 16;
+/// The maximum number of forwarded batches in flight for one peer.
+const MAX_CONCURRENT_FORWARDS: usize = 16;
 
-/// This member, as its peers see it.
-pub(super) struct Local<R: AsyncRuntime> {
+/// The local implementation of [`Peer`].
+pub(super) struct LocalPeer<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
     pub(super) log: Wal,
-    pub(super) incoming: Incoming,
-    pub(super) greeter: Arc<Greeter>,
+    pub(super) partial_snapshot: PartialSnapshot,
+    pub(super) handshaker: Arc<Handshaker>,
 }
 
-fn refused(error: impl std::fmt::Display) -> LinkError {
-    LinkError::Refused(error.to_string())
+fn rejected(error: impl std::fmt::Display) -> PeerError {
+    PeerError::Rejected(error.to_string())
 }
 
-fn broken(error: impl std::fmt::Display) -> LinkError {
-    LinkError::Broken(error.to_string())
+fn interrupted(error: impl std::fmt::Display) -> PeerError {
+    PeerError::Interrupted(error.to_string())
 }
 
-/// Refuses every request once this member has found that it may not take part, until its process ends.
-fn takes_part(core: &Core) -> Result<(), LinkError> {
+/// Rejects all requests once this member has stopped or failed, until the process exits.
+fn ensure_running(core: &Core) -> Result<(), PeerError> {
     if core.is_stopping() {
-        return Err(refused("this member is stopping"));
+        return Err(rejected("this member is stopping"));
     }
     Ok(())
 }
 
-/// The term that this member is in.
-fn own_term(log: &Wal) -> u64 {
+/// Returns this member's current term.
+fn current_term(log: &Wal) -> u64 {
     log.vote().map_or(0, |vote| vote.term)
 }
 
-fn here(core: &Core, log: &Wal) -> wire::Here {
-    wire::Here {
+fn recipient(core: &Core, log: &Wal) -> wire::Recipient {
+    wire::Recipient {
         member: core.member_id,
-        term: own_term(log),
-        newest_level: core.newest_level,
+        term: current_term(log),
+        max_feature_level: core.max_feature_level,
     }
 }
 
-/// Whether a leader sends something while this member follows another one of the same term. A term has one leader, so
-/// somebody has forged a message of the other one. This member would hear nobody for as long as the term lasts, so the
-/// leader has to begin a new one.
-fn follows_another(own: Option<holdfast_state::Vote>, sender: Option<Vote>) -> bool {
-    let (Some(own), Some(sender)) = (own, sender) else {
+/// Returns whether the sender is a leader while this member follows a different leader of the same term. A term has one
+/// leader, so a message from the other one was forged. This member would reject the real leader for the rest of the
+/// term, so that leader must start a new one.
+fn has_conflicting_leader(local_vote: Option<holdfast_state::Vote>, sender: Option<Vote>) -> bool {
+    let (Some(local_vote), Some(sender)) = (local_vote, sender) else {
         return false;
     };
-    let are_leaders = own.committed && sender.committed;
-    are_leaders && own.term == sender.term && own.voted_for != Some(sender.voted_for)
+    let are_leaders = local_vote.committed && sender.committed;
+    are_leaders && local_vote.term == sender.term && local_vote.voted_for != Some(sender.voted_for)
 }
 
-/// Answers a leader as if this member stood for election in the next term, which a learner cannot. So the leader steps
-/// down, and the next election is for a later term. The answer is no vote, so nothing need be stored before it.
-fn outvote(reply: &mut AppendReply, member: u64) {
-    if let Some(Appended::Higher(vote)) = &mut reply.result {
+/// Rewrites the response as if this member were a candidate in the next term, which a learner cannot really be. The
+/// leader then steps down, and the next election has a later term. The response grants no vote, so nothing must be
+/// persisted first.
+fn force_step_down(response: &mut AppendResponse, member: u64) {
+    if let Some(AppendResult::HigherVote(vote)) = &mut response.result {
         *vote = Vote {
             term: vote.term + 1,
             voted_for: member,
@@ -90,89 +92,91 @@ fn outvote(reply: &mut AppendReply, member: u64) {
     }
 }
 
-/// Whether a leader that is not deposed has sent an entry that differs from the one applied here.
-fn contradicts(core: &Core, log: &Wal, request: &AppendRequest) -> bool {
+/// Returns whether a leader that is not deposed sent an entry that differs from the locally applied one.
+fn diverges(core: &Core, log: &Wal, request: &AppendRequest) -> bool {
     let entries = request.entries.iter().map(|entry| &entry.id);
     let applied = core.applied_index();
-    let mut ids = std::iter::once(&request.previous)
+    let mut ids = std::iter::once(&request.prev_log_id)
         .chain(entries)
         .flatten()
         .take_while(|id| id.index <= applied)
         .peekable();
-    // The usual case: everything sent is newer than what is applied.
+    // The common case: all entries are after the applied index.
     if ids.peek().is_none() {
         return false;
     }
     let term = request.vote.map_or(0, |vote| vote.term);
     let view = core.reader.view();
-    term >= own_term(log)
+    term >= current_term(log)
         && ids.any(|id| {
             let id = holdfast_state::LogId {
                 term: id.term,
                 index: id.index,
             };
-            divergence::contradicts(&view, id)
+            divergence::diverges(&view, id)
         })
 }
 
-/// The leader's committed entry, or the last one sent if that is older: a leader may have committed more than it has
-/// sent so far. Consensus compares log ids by their terms first, and might look for entries that are not there.
-fn committed_here(log: &Wal, request: &AppendRequest) -> Option<LogId> {
-    let committed = request.committed?;
+/// Returns the leader's commit ID, or the last entry sent if that is older: a leader may have committed more than it
+/// has sent. openraft compares log IDs by term first, and might otherwise read entries that are not in the log.
+fn clamp_leader_commit(log: &Wal, request: &AppendRequest) -> Option<LogId> {
+    let committed = request.leader_commit?;
     let last = request
         .entries
         .last()
-        .map_or(request.previous, |entry| entry.id);
-    let is_there = |id: LogId| committed.index <= id.index;
-    if last.is_some_and(is_there) || committed.index <= log.last().map_or(0, |id| id.index) {
+        .map_or(request.prev_log_id, |entry| entry.id);
+    let reaches_commit = |id: LogId| committed.index <= id.index;
+    if last.is_some_and(reaches_commit) || committed.index <= log.last().map_or(0, |id| id.index) {
         return Some(committed);
     }
     last
 }
 
-impl<R: AsyncRuntime> Local<R> {
-    /// What this member has, and what it remembers of the others. Refuses if it lacks what the caller remembers of it.
-    fn answer_hello(&self, request: &HelloRequest) -> Result<HelloReply, LinkError> {
-        takes_part(&self.core)?;
-        let remembered = request.remembered.clone().unwrap_or_default();
-        if let Some(lacking) = self.greeter.lacks(self, &remembered) {
-            let lost = format!("its data folder was lost, or is an old copy: {lacking}");
-            return Err(LinkError::Refused(lost));
+impl<R: AsyncRuntime> LocalPeer<R> {
+    /// Returns this member's progress and the progress recorded for its peers. Rejects the handshake if this member is
+    /// behind the progress that the caller expects.
+    fn handle_handshake(&self, request: &HandshakeRequest) -> Result<HandshakeResponse, PeerError> {
+        ensure_running(&self.core)?;
+        let expected_progress = request.expected_progress.clone().unwrap_or_default();
+        if let Some(missing) = self.handshaker.find_data_loss(self, &expected_progress) {
+            let reason = format!("its data directory was lost, or is an old copy: {missing}");
+            return Err(PeerError::Rejected(reason));
         }
-        let (term, last) = self.standing();
-        let own = self.log.vote().unwrap_or_default();
-        // The vote alone is no proof: after a restart, an old leader may lack what was committed since its last sync.
-        let leads =
-            self.core.is_leader() && own.committed && own.voted_for == Some(self.core.member_id);
+        let (term, last) = self.log_position();
+        let local_vote = self.log.vote().unwrap_or_default();
+        // The vote alone is not proof: after a restart, a former leader may lack entries committed since its last sync.
+        let is_leader = self.core.is_leader()
+            && local_vote.committed
+            && local_vote.voted_for == Some(self.core.member_id);
         let applied = request.applied.map(|applied| applied.index);
         let applied_term = applied.and_then(|index| self.core.reader.view().term_at(index));
-        Ok(HelloReply {
-            has: Some(Remembered {
-                boot: self.core.boot,
-                level: self.core.newest_level,
-                starts: vec![self.greeter.start()],
+        Ok(HandshakeResponse {
+            progress: Some(PeerProgress {
+                boot_count: self.core.boot_count,
+                feature_level: self.core.max_feature_level,
+                boot_ids: vec![self.handshaker.boot_id()],
                 term,
-                last: (last.1 > 0).then_some(LogId {
+                last_log_id: (last.1 > 0).then_some(LogId {
                     term: last.0,
                     index: last.1,
                 }),
-                ..Remembered::default()
+                ..PeerProgress::default()
             }),
-            known: self.greeter.memory().all(),
-            leads_in: if leads { own.term } else { 0 },
+            peer_progress: self.handshaker.peer_progress().all(),
+            leader_term: if is_leader { local_vote.term } else { 0 },
             applied_term: applied_term.unwrap_or(0),
             applied: self.applied(),
-            unfit_to_lead: self.core.unfit_to_lead().is_some(),
-            level: self.core.level(),
+            disk_unhealthy: self.core.disk_problem().is_some(),
+            feature_level: self.core.feature_level(),
             unreachable_leader: self.core.connectivity.unreachable_leader(),
         })
     }
 }
 
-impl<R: AsyncRuntime> Myself for Local<R> {
-    fn standing(&self) -> (u64, (u64, u64)) {
-        let term = own_term(&self.log);
-        // A state that was just taken over may be ahead of the log.
+impl<R: AsyncRuntime> LocalMember for LocalPeer<R> {
+    fn log_position(&self) -> (u64, (u64, u64)) {
+        let term = current_term(&self.log);
+        // A newly installed snapshot may be ahead of the log.
         let ids = [
             self.log.last(),
             self.log.last_purged(),
@@ -182,19 +186,19 @@ impl<R: AsyncRuntime> Myself for Local<R> {
         (term, (last.term, last.index))
     }
 
-    fn standing_of(&self, member: u64) -> Standing {
+    fn status_of(&self, member: u64) -> MembershipStatus {
         let view = self.core.reader.view();
         if !view.members.is_removed(member) {
-            return Standing::Current;
+            return MembershipStatus::Current;
         }
         if membership::is_needed_for_quorum::<R>(&self.raft, &self.core, member, &view.members) {
-            return Standing::NeededForQuorum;
+            return MembershipStatus::NeededForQuorum;
         }
         match self.log.vote() {
             Some(vote) if vote.committed && vote.voted_for == Some(member) => {
-                Standing::Leading(vote.term)
+                MembershipStatus::Leading(vote.term)
             }
-            _ => Standing::Removed,
+            _ => MembershipStatus::Removed,
         }
     }
 
@@ -209,20 +213,23 @@ impl<R: AsyncRuntime> Myself for Local<R> {
         self.core.quarantine(reason);
     }
 
-    fn hear_of_removal(&self, by: u64) {
-        // No member says so while this one is needed for a quorum. If it was away, the log will not tell it any more.
-        self.core
-            .stop_for(format!("{} (says member {by:x})", super::driver::REMOVED));
+    fn on_removed(&self, reporter: u64) {
+        // No peer reports this while this member is needed for a quorum. If it was offline, it will never receive the
+        // removal through the log.
+        self.core.stop_with_error(format!(
+            "{} (reported by member {reporter:x})",
+            super::driver::REMOVED_MESSAGE
+        ));
     }
 
-    fn level(&self) -> u32 {
-        self.core.level()
+    fn feature_level(&self) -> u32 {
+        self.core.feature_level()
     }
 
-    fn hear_of_level(&self, level: u32) -> Result<(), String> {
-        match too_old(level, self.core.newest_level) {
+    fn check_feature_level(&self, feature_level: u32) -> Result<(), String> {
+        match unsupported_feature_level(feature_level, self.core.max_feature_level) {
             Some(reason) => {
-                self.core.stop_for(reason.clone());
+                self.core.stop_with_error(reason.clone());
                 Err(reason)
             }
             None => Ok(()),
@@ -230,30 +237,30 @@ impl<R: AsyncRuntime> Myself for Local<R> {
     }
 }
 
-impl<R: AsyncRuntime> Peer for Local<R> {
-    fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
-        std::future::ready(self.answer_hello(&request)).boxed()
+impl<R: AsyncRuntime> Peer for LocalPeer<R> {
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
+        std::future::ready(self.handle_handshake(&request)).boxed()
     }
 
     fn append(
         &self,
-        requests: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
         let (core, log) = (self.core.clone(), self.log.clone());
         let is_contested = Arc::new(AtomicBool::new(false));
         let contested = is_contested.clone();
-        // A request that makes no sense ends the stream; its sender begins anew, and says so if it happens again.
+        // An invalid request ends the stream. The sender opens a new one, and logs repeated failures.
         let requests = requests
             .map(move |mut request| {
-                if contradicts(&core, &log, &request) {
-                    core.contradicted();
+                if diverges(&core, &log, &request) {
+                    core.report_divergence();
                     return None;
                 }
-                if follows_another(log.vote(), request.vote) {
+                if has_conflicting_leader(log.vote(), request.vote) {
                     contested.store(true, Ordering::Relaxed);
                 }
-                request.committed = committed_here(&log, &request);
-                wire::raft_append_request::<R>(request, here(&core, &log))
+                request.leader_commit = clamp_leader_commit(&log, &request);
+                wire::raft_append_request::<R>(request, recipient(&core, &log))
                     .inspect_err(|error| {
                         tracing::warn!(%error, "a peer sent an invalid request");
                     })
@@ -262,92 +269,98 @@ impl<R: AsyncRuntime> Peer for Local<R> {
             .take_while(|request| std::future::ready(request.is_some()))
             .filter_map(std::future::ready);
         let core = self.core.clone();
-        let answers = self.raft.stream_append(requests).map(move |result| {
-            let result = result.map_err(broken)?;
-            // A deposed leader does not count.
+        let responses = self.raft.stream_append(requests).map(move |result| {
+            let result = result.map_err(interrupted)?;
+            // A deposed leader does not count as leader contact.
             if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
-                core.heard();
+                core.record_leader_contact();
             }
-            takes_part(&core)?;
-            let mut reply = wire::append_reply::<R>(&result);
+            ensure_running(&core)?;
+            let mut response = wire::append_response::<R>(&result);
             if is_contested.load(Ordering::Relaxed) {
-                outvote(&mut reply, core.member_id);
+                force_step_down(&mut response, core.member_id);
             }
-            Ok(reply)
+            Ok(response)
         });
-        std::future::ready(Ok(Box::pin(answers) as Answers<_>)).boxed()
+        std::future::ready(Ok(Box::pin(responses) as ResponseStream<_>)).boxed()
     }
 
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
         let (raft, core, log) = (self.raft.clone(), self.core.clone(), self.log.clone());
         Box::pin(async move {
             let is_pre_vote = request.is_pre_vote;
             let request =
-                wire::raft_vote_request::<R>(request, here(&core, &log)).map_err(refused)?;
+                wire::raft_vote_request::<R>(request, recipient(&core, &log)).map_err(rejected)?;
             let response = if is_pre_vote {
                 raft.pre_vote(request).await
             } else {
                 raft.vote(request).await
             };
-            let response = response.map_err(broken)?;
-            takes_part(&core)?;
-            Ok(wire::vote_reply::<R>(&response))
+            let response = response.map_err(interrupted)?;
+            ensure_running(&core)?;
+            Ok(wire::vote_response::<R>(&response))
         })
     }
 
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
         let (raft, core, log) = (self.raft.clone(), self.core.clone(), self.log.clone());
         Box::pin(async move {
-            let request =
-                wire::raft_transfer_request::<R>(request, here(&core, &log)).map_err(refused)?;
-            let response = raft.handle_transfer_leader(request).await.map_err(broken)?;
-            Ok(TransferLeaderReply {
-                refusal: response
+            let request = wire::raft_transfer_request::<R>(request, recipient(&core, &log))
+                .map_err(rejected)?;
+            let response = raft
+                .handle_transfer_leader(request)
+                .await
+                .map_err(interrupted)?;
+            Ok(TransferLeaderResponse {
+                rejection_reason: response
                     .err()
                     .map_or_else(String::new, |error| error.to_string()),
             })
         })
     }
 
-    fn read_index(&self, _: ReadIndexRequest) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
+    fn read_index(&self, _: ReadIndexRequest) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         let raft = self.raft.clone();
         Box::pin(async move {
-            let point = raft
+            let linearizer = raft
                 .get_read_linearizer(ReadPolicy::ReadIndex)
                 .await
-                .map_err(refused)?;
-            Ok(ReadIndexReply {
-                index: point.read_log_id().index(),
+                .map_err(rejected)?;
+            Ok(ReadIndexResponse {
+                index: linearizer.read_log_id().index(),
             })
         })
     }
 
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
-        Box::pin(corruption_check::answer::<R>(self.core.clone(), request))
+    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
+        Box::pin(corruption_check::handle_hash::<R>(
+            self.core.clone(),
+            request,
+        ))
     }
 
-    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthReply, LinkError>> {
-        let seen = health::seen::<R>(&self.raft, &self.core);
-        let answer = seen
-            .map(|seen| wire::health_reply(&seen))
-            .ok_or_else(|| refused("this member does not lead"));
-        std::future::ready(answer).boxed()
+    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
+        let view = health::local_view::<R>(&self.raft, &self.core);
+        let response = view
+            .map(|view| wire::health_response(&view))
+            .ok_or_else(|| rejected("this member is not the leader"));
+        std::future::ready(response).boxed()
     }
 
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
+    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
         let core = self.core.clone();
-        Box::pin(async move { lease::answer_peer(&core, request).await.map_err(refused) })
+        Box::pin(async move { lease::handle_leases(&core, request).await.map_err(rejected) })
     }
 
     fn forward(
         &self,
-        requests: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>> {
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
         let core = self.core.clone();
-        let answers = requests
+        let responses = requests
             .map(move |request| {
                 let id = request.id;
                 let outcome = if core.is_leader() {
@@ -360,31 +373,31 @@ impl<R: AsyncRuntime> Peer for Local<R> {
                         Ok(response) => response.await.unwrap_or(Outcome::Unknown),
                         Err(outcome) => outcome,
                     };
-                    Ok(ForwardReply {
+                    Ok(ForwardResponse {
                         id,
                         outcome: outcome as i32,
                     })
                 }
             })
-            .buffered(FORWARDED_AT_ONCE);
-        std::future::ready(Ok(Box::pin(answers) as Answers<_>)).boxed()
+            .buffered(MAX_CONCURRENT_FORWARDS);
+        std::future::ready(Ok(Box::pin(responses) as ResponseStream<_>)).boxed()
     }
 
     fn snapshot(
         &self,
-        requests: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
-        let (replies, mut replied) = mpsc::unbounded_channel();
-        // Detached: it ends with the requests, or when the node does.
-        drop(R::spawn(snapshot_receiver::take::<R>(
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
+        let (responses, mut receiver) = mpsc::unbounded_channel();
+        // Detached: the task ends with the request stream or the node.
+        drop(R::spawn(snapshot_receiver::receive::<R>(
             self.raft.clone(),
             self.core.clone(),
-            self.incoming.clone(),
+            self.partial_snapshot.clone(),
             requests,
-            replies,
+            responses,
         )));
-        let answers = stream::poll_fn(move |context| replied.poll_recv(context));
-        std::future::ready(Ok(Box::pin(answers) as Answers<_>)).boxed()
+        let responses = stream::poll_fn(move |context| receiver.poll_recv(context));
+        std::future::ready(Ok(Box::pin(responses) as ResponseStream<_>)).boxed()
     }
 }
 
@@ -393,8 +406,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_leaders_of_one_term_are_noticed() {
-        let own = |term, committed| {
+    fn two_leaders_of_one_term_are_detected() {
+        let local_vote = |term, committed| {
             Some(holdfast_state::Vote {
                 term,
                 voted_for: Some(1),
@@ -408,15 +421,21 @@ mod tests {
                 committed,
             })
         };
-        assert!(follows_another(own(5, true), sender(5, 2, true)));
-        for (own, sender) in [
-            (own(5, true), sender(5, 1, true)),
-            (own(5, false), sender(5, 2, true)),
-            (own(5, true), sender(5, 2, false)),
-            (own(4, true), sender(5, 2, true)),
+        assert!(has_conflicting_leader(
+            local_vote(5, true),
+            sender(5, 2, true)
+        ));
+        for (local_vote, sender) in [
+            (local_vote(5, true), sender(5, 1, true)),
+            (local_vote(5, false), sender(5, 2, true)),
+            (local_vote(5, true), sender(5, 2, false)),
+            (local_vote(4, true), sender(5, 2, true)),
             (None, sender(5, 2, true)),
         ] {
-            assert!(!follows_another(own, sender), "{own:?} {sender:?}");
+            assert!(
+                !has_conflicting_leader(local_vote, sender),
+                "{local_vote:?} {sender:?}"
+            );
         }
     }
 }

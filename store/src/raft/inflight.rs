@@ -1,9 +1,9 @@
-//! The unanswered requests of a stream, so that openraft does not take one request's answer for a later one's.
+//! Tracks the in-flight appends of a stream, so that openraft does not attribute a response to a later request.
 //!
-//! openraft remembers when it sent each request. An answer that matches up to an entry counts for every request that
-//! ends there. A request without entries ends where the one before it did. So an answer from before a pause of this
-//! member could seem to prove that it still leads after the pause, and reads would be too old. Such an answer is kept
-//! back if it would also count for a later request; that one's own answer follows.
+//! openraft records when it sent each request. A response that matches up to an entry acknowledges every request that
+//! ends there, and a request without entries ends where the previous one did. So a response from before a process pause
+//! could appear to confirm leadership after the pause, which would allow stale reads. A response is therefore
+//! suppressed if it would also acknowledge a later request, whose own response follows.
 
 use std::collections::VecDeque;
 
@@ -11,31 +11,32 @@ use parking_lot::Mutex;
 
 use super::types::RaftLogId;
 
-/// The requests that were sent and not answered, in their order.
+/// The requests that await a response, in the order in which they were sent.
 #[derive(Default)]
-pub(super) struct OnItsWay {
-    /// For each request: the entry before its first one, and its last entry.
+pub(super) struct InflightAppends {
+    /// The previous and the last log ID of each request.
     requests: Mutex<VecDeque<(Option<RaftLogId>, Option<RaftLogId>)>>,
 }
 
-impl OnItsWay {
-    /// A request is being sent.
-    pub(super) fn sent(&self, previous: Option<RaftLogId>, last: Option<RaftLogId>) {
-        self.requests.lock().push_back((previous, last));
+impl InflightAppends {
+    /// Records that a request is being sent.
+    pub(super) fn sent(&self, prev_log_id: Option<RaftLogId>, last: Option<RaftLogId>) {
+        self.requests.lock().push_back((prev_log_id, last));
     }
 
-    /// Whether all are answered.
+    /// Returns whether all requests have been acknowledged.
     pub(super) fn is_empty(&self) -> bool {
         self.requests.lock().is_empty()
     }
 
-    /// The oldest request is answered: the logs match up to an entry. Returns whether openraft may hear of that.
-    pub(super) fn answered(&self, matched: &Option<RaftLogId>) -> bool {
+    /// Completes the oldest request, whose response matched up to `matched`. Returns whether the response may be passed
+    /// to openraft.
+    pub(super) fn acknowledge(&self, matched: &Option<RaftLogId>) -> bool {
         let mut requests = self.requests.lock();
         requests.pop_front();
         requests
             .front()
-            .is_none_or(|(previous, last)| matched < last && matched <= previous)
+            .is_none_or(|(prev_log_id, last)| matched < last && matched <= prev_log_id)
     }
 }
 
@@ -44,21 +45,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_not_mistaken_for_the_answer_to_a_later_request() {
+    fn a_response_is_not_attributed_to_a_later_request() {
         let id = |index| Some(openraft::LogId::new_term_index(1, index));
-        let requests = OnItsWay::default();
+        let requests = InflightAppends::default();
         requests.sent(id(0), id(5));
         requests.sent(id(5), id(9));
         assert!(
-            requests.answered(&id(5)),
+            requests.acknowledge(&id(5)),
             "the next one has entries of its own"
         );
         requests.sent(id(9), id(9));
-        assert!(!requests.answered(&id(9)), "the next one ends there, too");
-        assert!(requests.answered(&id(9)));
+        assert!(
+            !requests.acknowledge(&id(9)),
+            "the next one ends there, too"
+        );
+        assert!(requests.acknowledge(&id(9)));
         requests.sent(id(9), id(9));
         requests.sent(id(9), id(9));
-        assert!(!requests.answered(&id(9)));
-        assert!(requests.answered(&id(9)));
+        assert!(!requests.acknowledge(&id(9)));
+        assert!(requests.acknowledge(&id(9)));
     }
 }

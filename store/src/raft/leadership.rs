@@ -1,4 +1,4 @@
-//! Hands leadership to another member.
+//! Leadership transfer.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,55 +7,55 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{Core, RaftOf};
-use crate::types::MoveError;
+use crate::types::TransferLeaderError;
 
-/// How long a leader that stops waits for another to take over.
-const HAND_OVER: Duration = Duration::from_secs(2);
+/// How long a leader waits for the transferee to be elected.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The voter that has most of this leader's log, among those that `is_wanted` accepts.
-pub(super) fn successor<R: AsyncRuntime>(
+/// Returns the eligible voter with the highest match index.
+pub(super) fn best_transferee<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Core,
-    is_wanted: impl Fn(u64) -> bool,
+    is_eligible: impl Fn(u64) -> bool,
 ) -> Option<u64> {
     let receiver = raft.metrics();
     let metrics = receiver.borrow_watched();
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
     let replicated = metrics.replication.iter().flatten();
     replicated
-        .filter(|(id, _)| **id != core.member_id && voters.contains(id) && is_wanted(**id))
+        .filter(|(id, _)| **id != core.member_id && voters.contains(id) && is_eligible(**id))
         .max_by_key(|(_, matched)| matched.as_ref().map(|id| id.index))
         .map(|(&id, _)| id)
 }
 
-/// Hands leadership to another member, if this one leads.
-pub(super) async fn hand_over<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) {
+/// Transfers leadership to another member, if this member is the leader.
+pub(super) async fn transfer_before_stop<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) {
     let members = core.reader.view().members.clone();
-    let to = successor::<R>(raft, core, |id| !members.is_removed(id));
+    let to = best_transferee::<R>(raft, core, |id| !members.is_removed(id));
     let Some(to) = to.filter(|_| core.is_leader()) else {
         return;
     };
     tracing::info!(
         to = format!("{to:x}"),
-        "handing leadership to another member before stopping"
+        "transferring leadership to another member before stopping"
     );
-    // If it does not succeed, the others elect somebody once this one is silent.
+    // If the transfer fails, the others hold an election once this member has stopped.
     let _ = transfer::<R>(raft, core, to).await;
 }
 
-/// Hands leadership to `to`, and waits until it leads.
+/// Transfers leadership to `to`, and waits until it is the leader.
 pub(super) async fn transfer<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Core,
     to: u64,
-) -> Result<(), MoveError> {
+) -> Result<(), TransferLeaderError> {
     if raft.trigger().transfer_leader(to).await.is_err() {
-        return Err(MoveError::NotLeader);
+        return Err(TransferLeaderError::NotLeader);
     }
-    let until = core.clock.now() + HAND_OVER;
+    let until = core.clock.now() + TRANSFER_TIMEOUT;
     while core.leader() != Some(to) {
         if core.clock.now() >= until {
-            return Err(MoveError::TooSlow);
+            return Err(TransferLeaderError::Timeout);
         }
         R::sleep(Duration::from_millis(2)).await;
     }

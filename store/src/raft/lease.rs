@@ -1,62 +1,60 @@
-//! Leases on a running node: keeps them alive, asks the leader how much time they have left, and lets the leader end
-//! those whose time is up.
+//! The lease loops of a running node: keep-alives, TTL queries, and expiry on the leader.
 //!
-//! Requests to keep leases alive share a round if they come together, as reads do. The leader first renews the leases,
-//! and then confirms that it still leads: so nobody else can have ended one before, and a new leader gives each its
-//! full time again. It answers by the state that it has after the confirmation. Other members send their rounds to the
-//! leader.
+//! Concurrent keep-alives share a round, as reads do. The leader first renews the leases and then confirms its
+//! leadership. So no other leader can have expired them earlier, and a later leader gives each its full TTL again. The
+//! response reflects the state after the confirmation. Followers forward their rounds to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_net::shard::{Bulk, Reply, reply};
+use holdfast_net::shard::{Reply, ReplyBatch, reply};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Command, LeaseCheckpoints};
 use holdfast_proto::etcd::etcdserverpb::LeaseCheckpoint;
-use holdfast_proto::peer::{LeasesReply, LeasesRequest, leases_reply};
+use holdfast_proto::peer::{LeasesRequest, LeasesResponse, leases_response};
 use holdfast_state::mutant;
 use openraft::AsyncRuntime;
 
 use super::Core;
 use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use crate::lease::Renewal;
-use crate::transport::{LinkError, Transport};
-use crate::types::{CallError, LeaseLeft, Renewed};
+use crate::transport::{PeerError, Transport};
+use crate::types::{KeepAliveResult, LeaseTtlStatus, NodeError};
 
-/// Between two looks for leases that are over.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often to check for expired leases.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Most leases that are ended in one look: if very many end together, other commands still get their turn.
-const ENDED_AT_ONCE: usize = 200;
+/// The maximum number of leases expired per check, so that mass expiry does not starve other commands.
+const MAX_EXPIRIES_PER_CHECK: usize = 200;
 
-/// Most leases whose remaining time one command notes. There is one such command in each look.
-const NOTED_AT_ONCE: usize = 1_000;
+/// The maximum number of checkpoints in one command. Each check proposes at most one such command.
+const MAX_CHECKPOINTS_PER_COMMAND: usize = 1_000;
 
-/// How long a command of the leader itself may take; after that it is proposed again if it is still needed.
-const COMMAND: Duration = Duration::from_secs(7);
+/// The timeout for the leader's own commands. They are proposed again if still needed.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Between two tries of one round, while the leader changes.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The delay before a round is retried during a leader change.
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How long the leader may take to answer another member, before it is asked anew.
-const ANSWER: Duration = Duration::from_secs(2);
+/// How long a follower waits for the leader's response before it retries.
+const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Leases that one round takes on.
-const ROUND: usize = 10_000;
+/// The maximum number of leases in one keep-alive round.
+const MAX_LEASES_PER_ROUND: usize = 10_000;
 
-/// Leases that one message may name: more than any member sends.
-const MOST: usize = 10 * ROUND;
+/// The maximum number of leases in a peer's request. No correct member sends this many.
+const MAX_LEASES_PER_REQUEST: usize = 10 * MAX_LEASES_PER_ROUND;
 
-type Outcome = Result<Vec<Renewed>, CallError>;
+type Outcome = Result<Vec<KeepAliveResult>, NodeError>;
 
-/// Requests to keep leases alive.
+/// Queued keep-alive requests.
 #[derive(Default)]
-pub(crate) struct Renewals(BatchQueue<State>);
+pub(crate) struct KeepAliveQueue(BatchQueue<State>);
 
 #[derive(Default)]
 struct State {
     waiting: Vec<KeepAlive>,
-    /// How many leases these name.
+    /// The total number of lease IDs in `waiting`.
     leases: usize,
 }
 
@@ -66,17 +64,17 @@ struct KeepAlive {
     deadline: Duration,
 }
 
-impl Renewals {
-    /// Joins the next round, unless too many leases wait already.
+impl KeepAliveQueue {
+    /// Queues a request for the next round, unless the queue is full.
     pub(crate) fn submit(
         &self,
         ids: Vec<i64>,
         deadline: Duration,
-    ) -> Result<impl Future<Output = Outcome> + use<>, CallError> {
+    ) -> Result<impl Future<Output = Outcome> + use<>, NodeError> {
         let (reply, response) = reply();
         self.0.push(|state| {
             if state.leases >= MAX_QUEUED {
-                return Err(CallError::TooManyRequests);
+                return Err(NodeError::TooManyRequests);
             }
             state.leases += ids.len();
             state.waiting.push(KeepAlive {
@@ -86,11 +84,11 @@ impl Renewals {
             });
             Ok(true)
         })?;
-        Ok(async { response.await.unwrap_or(Err(CallError::Stopped)) })
+        Ok(async { response.await.unwrap_or(Err(NodeError::Stopped)) })
     }
 
     /// Puts requests back at the front of the queue. If it is closed they are dropped, and fail as stopped.
-    fn put_back(&self, requests: Vec<KeepAlive>) {
+    fn requeue(&self, requests: Vec<KeepAlive>) {
         let _ = self.0.push(|state| {
             state.leases += requests
                 .iter()
@@ -102,9 +100,9 @@ impl Renewals {
     }
 
     /// Fails the queued requests and all later ones.
-    pub(crate) fn close(&self, error: &CallError) {
+    pub(crate) fn close(&self, error: &NodeError) {
         self.0.close(error);
-        answer(self.0.with(std::mem::take).waiting, &Err(error.clone()));
+        respond(self.0.with(std::mem::take).waiting, &Err(error.clone()));
     }
 
     /// Waits for the requests of the next round. Returns `None` when closed.
@@ -113,7 +111,7 @@ impl Renewals {
             let mut count = 0;
             let overflows = |request: &KeepAlive| {
                 count += request.ids.len();
-                count > ROUND
+                count > MAX_LEASES_PER_ROUND
             };
             let end = state.waiting.iter().position(overflows);
             let end = end.map_or(state.waiting.len(), |end| end.max(1));
@@ -128,19 +126,19 @@ impl Renewals {
     }
 }
 
-fn answer(requests: Vec<KeepAlive>, outcome: &Outcome) {
-    let mut bulk = Bulk::default();
-    let mut begin = 0;
+fn respond(requests: Vec<KeepAlive>, outcome: &Outcome) {
+    let mut replies = ReplyBatch::default();
+    let mut start = 0;
     for request in requests {
-        let end = begin + request.ids.len();
-        let share = outcome.as_ref().map(|all| all[begin..end].to_vec());
-        bulk.add(request.reply, share.map_err(Clone::clone));
-        begin = end;
+        let end = start + request.ids.len();
+        let slice = outcome.as_ref().map(|all| all[start..end].to_vec());
+        replies.add(request.reply, slice.map_err(Clone::clone));
+        start = end;
     }
-    bulk.send();
+    replies.send();
 }
 
-/// Keeps leases alive, round after round, until the node stops.
+/// Runs keep-alive rounds until the node stops.
 pub(super) async fn run<R: AsyncRuntime>(core: Arc<Core>, transport: Arc<dyn Transport>) {
     while let Some(requests) = core.renewals.next().await {
         let ids: Vec<i64> = requests
@@ -149,218 +147,220 @@ pub(super) async fn run<R: AsyncRuntime>(core: Arc<Core>, transport: Arc<dyn Tra
             .copied()
             .collect();
         match renew::<R>(&core, &*transport, &ids).await {
-            Err(error) if error != CallError::Stopped => {
-                // The next round takes along those who have come meanwhile, so that their deadlines move as well.
+            Err(error) if error != NodeError::Stopped => {
+                // Requeue, so that the next round includes newer requests and extends their deadlines too.
                 let now = core.clock.now();
-                let (late, rest) = requests
+                let (timed_out, rest) = requests
                     .into_iter()
                     .partition(|request| request.deadline <= now);
-                answer(late, &Err(error));
-                core.renewals.put_back(rest);
-                R::sleep(PAUSE).await;
+                respond(timed_out, &Err(error));
+                core.renewals.requeue(rest);
+                R::sleep(RETRY_DELAY).await;
             }
-            outcome => answer(requests, &outcome),
+            outcome => respond(requests, &outcome),
         }
     }
 }
 
 async fn renew<R: AsyncRuntime>(core: &Core, transport: &dyn Transport, ids: &[i64]) -> Outcome {
-    let leader = core.leader().ok_or(CallError::NoLeader)?;
+    let leader = core.leader().ok_or(NodeError::NoLeader)?;
     if leader == core.member_id {
-        return renew_here(core, ids).await;
+        return renew_local(core, ids).await;
     }
     let request = LeasesRequest {
         renew: ids.to_vec(),
-        look: 0,
+        time_to_live_id: 0,
     };
-    let reply = ask::<R>(transport, leader, request).await?;
-    if reply.renewed.len() != ids.len() {
-        return Err(CallError::LeaderChanged);
+    let response = request_leader::<R>(transport, leader, request).await?;
+    if response.renewed.len() != ids.len() {
+        return Err(NodeError::LeaderChanged);
     }
-    Ok(reply
+    Ok(response
         .renewed
         .iter()
-        .map(|one| match one.is_pending {
-            true => Renewed::Pending,
-            false => Renewed::Ttl(one.ttl),
+        .map(|result| match result.is_pending {
+            true => KeepAliveResult::Pending,
+            false => KeepAliveResult::Ttl(result.ttl),
         })
         .collect())
 }
 
-async fn ask<R: AsyncRuntime>(
+async fn request_leader<R: AsyncRuntime>(
     transport: &dyn Transport,
     leader: u64,
     request: LeasesRequest,
-) -> Result<LeasesReply, CallError> {
-    match R::timeout(ANSWER, transport.control(leader).leases(request)).await {
-        Ok(Ok(reply)) => Ok(reply),
-        Ok(Err(LinkError::NotConnected(_))) => Err(CallError::NoLeader),
-        Ok(Err(_)) => Err(CallError::LeaderChanged),
-        Err(_) => Err(CallError::Timeout),
+) -> Result<LeasesResponse, NodeError> {
+    match R::timeout(RPC_TIMEOUT, transport.control(leader).leases(request)).await {
+        Ok(Ok(response)) => Ok(response),
+        Ok(Err(PeerError::NotConnected(_))) => Err(NodeError::NoLeader),
+        Ok(Err(_)) => Err(NodeError::LeaderChanged),
+        Err(_) => Err(NodeError::Timeout),
     }
 }
 
-/// Keeps leases alive on the leader.
-async fn renew_here(core: &Core, ids: &[i64]) -> Outcome {
-    core.follow_leadership();
+/// Renews leases on the leader.
+async fn renew_local(core: &Core, ids: &[i64]) -> Outcome {
+    core.sync_lessor();
     let Some(term) = core.lessor.term() else {
-        // The first entry of this leader's term is not applied yet: wait for it.
-        core.reads.submit(core.clock.now(), ANSWER)?.await?;
-        return Err(CallError::NoLeader);
+        // The first entry of this leader's term is not applied yet. Wait for it.
+        core.reads.submit(core.clock.now(), RPC_TIMEOUT)?.await?;
+        return Err(NodeError::NoLeader);
     };
     let now = core.clock.now();
     let renew = || Vec::from_iter(ids.iter().map(|&id| core.lessor.renew(id, now)));
-    // The leases must not run out during the confirmation.
+    // The leases must not expire during the leadership confirmation.
     renew();
     if !mutant::is_on("renewal-unconfirmed") {
-        core.reads.submit(now, ANSWER)?.await?;
+        core.reads.submit(now, RPC_TIMEOUT)?.await?;
     }
-    // A follower may apply a grant or a revoke before the leader does. Only now has the leader applied all that a client
-    // could know of.
+    // A follower may apply a grant or a revoke before the leader does. Only now has the leader applied everything that
+    // a client could have observed.
     let renewals = renew();
-    // Nobody waits for the log here: on a stalled disk, that would hold up the keep-alives of all other leases.
+    // Do not wait for the log here: on a stalled disk, that would block the keep-alives of all other leases.
     if renewals.contains(&Renewal::Checkpointed) {
         let to_clear = core.lessor.checkpoints_to_clear(ids, now);
-        for part in to_clear.chunks(NOTED_AT_ONCE) {
-            let cleared: Vec<_> = part.iter().map(|&id| (id, 0)).collect();
-            submit(core, note(term, &cleared));
+        for chunk in to_clear.chunks(MAX_CHECKPOINTS_PER_COMMAND) {
+            let cleared: Vec<_> = chunk.iter().map(|&id| (id, 0)).collect();
+            submit(core, checkpoint_op(term, &cleared));
         }
     }
-    core.follow_leadership();
+    core.sync_lessor();
     if core.lessor.term() != Some(term) {
-        return Err(CallError::LeaderChanged);
+        return Err(NodeError::LeaderChanged);
     }
     let renewed = renewals
         .iter()
-        .filter(|one| matches!(one, Renewal::Renewed { .. }));
+        .filter(|result| matches!(result, Renewal::Renewed { .. }));
     core.metrics.leases_renewed.inc_by(renewed.count() as u64);
     renewals
         .iter()
         .map(|renewal| match *renewal {
-            Renewal::Renewed { ttl } => Ok(Renewed::Ttl(ttl)),
-            Renewal::Unknown => Ok(Renewed::Ttl(0)),
-            Renewal::Ending | Renewal::Checkpointed => Ok(Renewed::Pending),
-            Renewal::NotLeading => Err(CallError::LeaderChanged),
+            Renewal::Renewed { ttl } => Ok(KeepAliveResult::Ttl(ttl)),
+            Renewal::Unknown => Ok(KeepAliveResult::Ttl(0)),
+            Renewal::Expiring | Renewal::Checkpointed => Ok(KeepAliveResult::Pending),
+            Renewal::NotLeader => Err(NodeError::LeaderChanged),
         })
         .collect()
 }
 
-fn note(term: u64, left: &[(i64, i64)]) -> Op {
+fn checkpoint_op(term: u64, remaining: &[(i64, i64)]) -> Op {
     let checkpoint = |&(id, remaining_ttl): &(i64, i64)| LeaseCheckpoint { id, remaining_ttl };
     Op::LeaseCheckpoints(LeaseCheckpoints {
         term,
-        checkpoints: left.iter().map(checkpoint).collect(),
+        checkpoints: remaining.iter().map(checkpoint).collect(),
     })
 }
 
-/// Proposes a command of the leader itself. Nobody waits for the outcome: the lessor asks again if it had no effect.
+/// Proposes one of the leader's own commands without waiting for the result. The lessor retries if it has no effect.
 fn submit(core: &Core, op: Op) {
     let command = Command {
-        member: core.member_id,
-        boot: core.boot,
+        member_id: core.member_id,
+        boot_count: core.boot_count,
         op: Some(op),
         ..Command::default()
     };
     drop(
         core.proposals
-            .submit(command, core.clock.now(), COMMAND, None),
+            .submit(command, core.clock.now(), PROPOSAL_TIMEOUT, None),
     );
 }
 
-/// How much time a lease has left, by the leader; none if there is no such lease.
-pub(super) async fn left<R: AsyncRuntime>(
+/// Returns a lease's remaining TTL according to the leader, or `None` if the lease does not exist.
+pub(super) async fn time_to_live<R: AsyncRuntime>(
     core: &Core,
     transport: &dyn Transport,
     id: i64,
-) -> Result<Option<LeaseLeft>, CallError> {
-    let leader = core.leader().ok_or(CallError::NoLeader)?;
+) -> Result<Option<LeaseTtlStatus>, NodeError> {
+    let leader = core.leader().ok_or(NodeError::NoLeader)?;
     if leader == core.member_id {
-        return left_here(core, id).await;
+        return time_to_live_local(core, id).await;
     }
     let request = LeasesRequest {
         renew: Vec::new(),
-        look: id,
+        time_to_live_id: id,
     };
-    let reply = ask::<R>(transport, leader, request).await?;
-    Ok(reply.seen.map(|seen| LeaseLeft {
-        granted: seen.ttl,
-        left: Duration::from_millis(seen.left_ms),
+    let response = request_leader::<R>(transport, leader, request).await?;
+    Ok(response.time_to_live.map(|time_to_live| LeaseTtlStatus {
+        granted_ttl: time_to_live.granted_ttl,
+        remaining: Duration::from_millis(time_to_live.remaining_ms),
     }))
 }
 
-async fn left_here(core: &Core, id: i64) -> Result<Option<LeaseLeft>, CallError> {
-    core.reads.submit(core.clock.now(), ANSWER)?.await?;
-    core.follow_leadership();
+async fn time_to_live_local(core: &Core, id: i64) -> Result<Option<LeaseTtlStatus>, NodeError> {
+    core.reads.submit(core.clock.now(), RPC_TIMEOUT)?.await?;
+    core.sync_lessor();
     let Some(term) = core.lessor.term() else {
-        return Err(CallError::LeaderChanged);
+        return Err(NodeError::LeaderChanged);
     };
-    let granted = core.reader.leases().lease_ttl(id);
-    let left = core.lessor.left(id, core.clock.now());
-    core.follow_leadership();
+    let lease_ttl = core.reader.leases().lease_ttl(id);
+    let remaining = core.lessor.remaining(id, core.clock.now());
+    core.sync_lessor();
     if core.lessor.term() != Some(term) {
-        return Err(CallError::LeaderChanged);
+        return Err(NodeError::LeaderChanged);
     }
-    Ok(granted.zip(left).map(|(granted, left)| LeaseLeft {
-        granted: granted.ttl,
-        left,
-    }))
+    Ok(lease_ttl
+        .zip(remaining)
+        .map(|(lease_ttl, remaining)| LeaseTtlStatus {
+            granted_ttl: lease_ttl.ttl,
+            remaining,
+        }))
 }
 
-/// Answers another member.
-pub(super) async fn answer_peer(
+/// Handles a peer's `Leases` request.
+pub(super) async fn handle_leases(
     core: &Core,
     request: LeasesRequest,
-) -> Result<LeasesReply, CallError> {
+) -> Result<LeasesResponse, NodeError> {
     if !core.is_leader() {
-        return Err(CallError::NoLeader);
+        return Err(NodeError::NoLeader);
     }
-    if request.renew.len() > MOST {
-        return Err(CallError::TooManyRequests);
+    if request.renew.len() > MAX_LEASES_PER_REQUEST {
+        return Err(NodeError::TooManyRequests);
     }
-    let mut reply = LeasesReply::default();
+    let mut response = LeasesResponse::default();
     if !request.renew.is_empty() {
-        let renewed = renew_here(core, &request.renew).await?;
-        reply.renewed = renewed
+        let renewed = renew_local(core, &request.renew).await?;
+        response.renewed = renewed
             .into_iter()
-            .map(|one| match one {
-                Renewed::Ttl(ttl) => leases_reply::Renewed {
+            .map(|result| match result {
+                KeepAliveResult::Ttl(ttl) => leases_response::Renewed {
                     ttl,
                     is_pending: false,
                 },
-                Renewed::Pending => leases_reply::Renewed {
+                KeepAliveResult::Pending => leases_response::Renewed {
                     ttl: 0,
                     is_pending: true,
                 },
             })
             .collect();
     }
-    if request.look != 0 {
-        reply.seen = left_here(core, request.look)
+    if request.time_to_live_id != 0 {
+        response.time_to_live = time_to_live_local(core, request.time_to_live_id)
             .await?
-            .map(|left| leases_reply::Seen {
-                ttl: left.granted,
-                left_ms: u64::try_from(left.left.as_millis()).unwrap_or(u64::MAX),
+            .map(|status| leases_response::TimeToLive {
+                granted_ttl: status.granted_ttl,
+                remaining_ms: u64::try_from(status.remaining.as_millis()).unwrap_or(u64::MAX),
             });
     }
-    Ok(reply)
+    Ok(response)
 }
 
-/// Ends leases whose time is up, and notes what the others have left, while this member leads.
-pub(super) async fn look_after<R: AsyncRuntime>(core: Arc<Core>) {
+/// Proposes lease expiries and checkpoints while this member is the leader.
+pub(super) async fn run_expiry<R: AsyncRuntime>(core: Arc<Core>) {
     while !core.is_stopping() {
-        R::sleep(LOOK).await;
-        core.follow_leadership();
+        R::sleep(EXPIRY_CHECK_INTERVAL).await;
+        core.sync_lessor();
         let now = core.clock.now();
-        if let Some(over) = core.lessor.over(now, ENDED_AT_ONCE) {
-            core.metrics.leases_expired.inc_by(over.len() as u64);
-            for expiry in over {
+        if let Some(expired) = core.lessor.expired(now, MAX_EXPIRIES_PER_CHECK) {
+            core.metrics.leases_expired.inc_by(expired.len() as u64);
+            for expiry in expired {
                 submit(&core, Op::LeaseExpiry(expiry));
             }
         }
-        if let Some((term, left)) = core.lessor.checkpoints(now, NOTED_AT_ONCE)
-            && !left.is_empty()
+        if let Some((term, remaining)) = core.lessor.checkpoints(now, MAX_CHECKPOINTS_PER_COMMAND)
+            && !remaining.is_empty()
         {
-            submit(&core, note(term, &left));
+            submit(&core, checkpoint_op(term, &remaining));
         }
     }
 }
@@ -372,12 +372,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn over_the_limit_renewals_are_refused_until_others_have_their_turn() {
-        let renewals = Renewals::default();
+    fn keep_alives_are_rejected_while_the_queue_is_full() {
+        let renewals = KeepAliveQueue::default();
         let submit = |leases| renewals.submit(vec![1; leases], Duration::MAX);
         assert!(submit(MAX_QUEUED - 1).is_ok());
         assert!(submit(1).is_ok());
-        assert_eq!(submit(1).err(), Some(CallError::TooManyRequests));
+        assert_eq!(submit(1).err(), Some(NodeError::TooManyRequests));
         assert!(renewals.next().now_or_never().flatten().is_some());
         assert!(submit(1).is_ok());
     }

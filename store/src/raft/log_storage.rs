@@ -1,4 +1,4 @@
-//! The store's log as openraft wants it.
+//! Implements openraft's log storage traits on the WAL.
 
 use std::fmt::Debug;
 use std::io;
@@ -18,43 +18,43 @@ use super::types::{
     RaftEntry, Types, raft_entry, raft_id, raft_vote, store_entry, store_id, store_vote,
 };
 
-/// Most bytes that one step of a streamed read holds in memory.
-const READ_BYTES: usize = 4 << 20;
+/// The maximum number of bytes that one step of a streamed read holds in memory.
+const MAX_READ_BYTES: usize = 4 << 20;
 
-/// The log, for writing.
-pub struct LogStorage {
+/// The write side of the log.
+pub(crate) struct LogStorage {
     log: Wal,
-    /// Told when more is synced; absent in openraft's storage suite.
+    /// Notified after each sync. `None` in openraft's storage test suite.
     core: Option<Arc<Core>>,
 }
 
-/// The log, for reading.
+/// The read side of the log.
 #[derive(Clone)]
-pub struct LogReader {
+pub(crate) struct LogReader {
     log: Wal,
 }
 
 impl LogStorage {
-    /// openraft's view of `log`.
-    pub fn new(log: Wal, core: Option<Arc<Core>>) -> Self {
+    /// Wraps `log` for openraft.
+    pub(crate) fn new(log: Wal, core: Option<Arc<Core>>) -> Self {
         Self { log, core }
     }
 
-    /// Hands a change to the log and waits until it is on disk.
-    pub(super) async fn durably(
+    /// Submits a change to the WAL, and waits until it is durable.
+    pub(super) async fn write_and_sync(
         &self,
         change: impl FnOnce(&Wal, holdfast_state::wal::Callback),
     ) -> Result<(), io::Error> {
         let (done, synced) = oneshot::channel();
-        // A closed channel means that openraft gave up waiting; there is nobody to tell.
+        // A closed channel means that openraft has stopped waiting.
         change(&self.log, Box::new(move |result| drop(done.send(result))));
         synced
             .await
-            .unwrap_or_else(|_| Err(io::Error::other("the log writer ended")))
+            .unwrap_or_else(|_| Err(io::Error::other("the WAL writer has stopped")))
     }
 }
 
-fn damaged(error: holdfast_state::wal::WalError) -> io::Error {
+fn read_error(error: holdfast_state::wal::WalError) -> io::Error {
     io::Error::other(error)
 }
 
@@ -64,7 +64,10 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         range: B,
     ) -> Result<Vec<RaftEntry>, io::Error> {
         let (start, end) = self.bounds(&range);
-        let entries = self.log.entries(start..end, usize::MAX).map_err(damaged)?;
+        let entries = self
+            .log
+            .entries(start..end, usize::MAX)
+            .map_err(read_error)?;
         Ok(entries.into_iter().map(raft_entry).collect())
     }
 
@@ -77,14 +80,14 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     {
         let (start, end) = self.bounds(&range);
         let log = self.log.clone();
-        // A replay after a restart can be long: read it in steps, not into one vector.
+        // The replay after a restart can be long, so read it in chunks.
         let chunks = stream::unfold(start, move |next| {
             let log = log.clone();
             async move {
                 if next >= end {
                     return None;
                 }
-                match log.entries(next..end, READ_BYTES) {
+                match log.entries(next..end, MAX_READ_BYTES) {
                     Ok(entries) if entries.is_empty() => {
                         let missing = io::Error::other(format!("log entry {next} is missing"));
                         Some((vec![Err(missing)], end))
@@ -99,7 +102,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
                             next,
                         ))
                     }
-                    Err(error) => Some((vec![Err(damaged(error))], end)),
+                    Err(error) => Some((vec![Err(read_error(error))], end)),
                 }
             }
         });
@@ -115,20 +118,21 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let entries = match self.log.entries(start..end, READ_BYTES) {
-            // Only replication reads here. A task that openraft has replaced or is closing may still ask for entries that
-            // were purged or truncated since. An error would stop this member; without entries it sends a heartbeat.
+        let entries = match self.log.entries(start..end, MAX_READ_BYTES) {
+            // Only replication reads here. A task that openraft has replaced or is closing may still request entries
+            // that have been purged or truncated. An error would stop this member, whereas an empty result sends a
+            // heartbeat.
             Err(holdfast_state::wal::WalError::Unavailable { .. }) => Vec::new(),
-            entries => entries.map_err(damaged)?,
+            entries => entries.map_err(read_error)?,
         };
         Ok(entries.into_iter().map(raft_entry).collect())
     }
 }
 
 impl LogReader {
-    /// The half-open part of `range` that the log holds.
+    /// Returns the intersection of `range` with the log, as a half-open range.
     fn bounds<B: RangeBounds<u64>>(&self, range: &B) -> (u64, u64) {
-        let held = self.log.range();
+        let available = self.log.range();
         let start = match range.start_bound() {
             Bound::Included(&start) => start,
             Bound::Excluded(&before) => before + 1,
@@ -139,8 +143,8 @@ impl LogReader {
             Bound::Excluded(&end) => end,
             Bound::Unbounded => u64::MAX,
         };
-        let start = start.max(held.start);
-        (start, end.min(held.end).max(start))
+        let start = start.max(available.start);
+        (start, end.min(available.end).max(start))
     }
 }
 
@@ -166,7 +170,8 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             return Ok(());
         }
         let vote = store_vote(vote);
-        self.durably(|log, done| log.save_vote(vote, done)).await
+        self.write_and_sync(|log, done| log.save_vote(vote, done))
+            .await
     }
 
     async fn save_committed(
@@ -201,7 +206,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         let done = move |result: io::Result<()>| {
             match (&core, &result) {
                 (Some(core), Ok(())) => core.synced_waker.wake(),
-                (Some(core), Err(error)) => core.stop_for_log(error),
+                (Some(core), Err(error)) => core.stop_on_log_error(error),
                 (None, _) => {}
             }
             if let Some(callback) = callback {
@@ -214,7 +219,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<Types<R>>>) -> Result<(), io::Error> {
         let last = last.as_ref().map(store_id);
-        // openraft may name an entry at or behind the end: there is nothing to remove then.
+        // openraft may pass an entry at or after the end of the log, which leaves nothing to truncate.
         if last.is_some_and(|last| last.index + 1 >= self.log.range().end) {
             return Ok(());
         }
@@ -222,18 +227,18 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             let applied = core.applied().0;
             applied.is_some_and(|applied| last.is_none_or(|last| last.index < applied.index))
         };
-        // This should never happen: what leaders send is checked before consensus gets it.
+        // This should never happen, because appends are checked for divergence before openraft receives them.
         if let Some(core) = self.core.as_ref().filter(|core| is_applied(core)) {
-            let reason = "consensus was about to remove an entry that is applied";
+            let reason = "raft attempted to truncate an applied entry";
             core.quarantine(reason.to_owned());
             return Err(io::Error::other(reason));
         }
-        self.durably(|log, done| log.truncate_after(last, done))
+        self.write_and_sync(|log, done| log.truncate_after(last, done))
             .await
     }
 
     async fn purge(&mut self, upto: LogIdOf<Types<R>>) -> Result<(), io::Error> {
-        self.durably(|log, done| log.purge(store_id(&upto), done))
+        self.write_and_sync(|log, done| log.purge(store_id(&upto), done))
             .await
     }
 }
@@ -248,7 +253,7 @@ mod tests {
     use openraft::type_config::TypeConfigExt as _;
 
     use super::*;
-    use crate::raft::bare;
+    use crate::raft::test_node;
 
     type Config = Types<TokioRuntime>;
 
@@ -260,7 +265,7 @@ mod tests {
     }
 
     fn open() -> (LogStorage, Worker, Arc<Core>) {
-        let (_, core) = bare::node(crate::storage::write_gate::Admission::default());
+        let (_, core) = test_node::node(crate::storage::write_gate::WriteGate::default());
         let (log, worker, _) = Wal::open(Arc::new(SimFs::new(1)), WalOptions::new(1, 1)).unwrap();
         (LogStorage::new(log, Some(core.clone())), worker, core)
     }
@@ -290,7 +295,7 @@ mod tests {
         core.set_applied(Some(entry(1).id), &StoredMembership::default());
         RaftLogStorage::<Config>::truncate_after(&mut storage, Some(raft_id(entry(0).id)))
             .now_or_never()
-            .expect("the refusal does not wait")
+            .expect("the error is returned immediately")
             .unwrap_err();
         assert_eq!(storage.log.range().end, 3, "the log is unchanged");
         assert!(core.is_stopping());

@@ -1,27 +1,24 @@
-//! Consensus: the only folder that names openraft.
+//! Raft consensus. This is the only module that uses openraft.
 //!
-//! - `types`: openraft's type configuration over the runtime, and conversions.
-//! - `log_storage`, `state_machine`: the store's log and machine as openraft wants them.
-//! - `proposer`, `reads`: batch commands and reads, each in a `batch_queue`; `forward`: takes batches to the leader.
-//! - `level`: what may be proposed while members of different versions work together.
-//! - `network`, `inbound`: what this member asks of its peers, and what it answers; `wire`: the messages.
-//! - `on_its_way`: keeps openraft from taking an old answer for a new one.
-//! - `greetings`: tells a member that it lost its data. `past`: whether a leader's log fits what is applied here.
-//! - `compare`: whether this member holds the same as the others.
-//! - `send_snapshot`, `take_snapshot`: the whole state, for a member that is far behind.
-//! - `health`: how the leader sees the others. `leases`: keeps leases alive, and ends them.
-//! - `connectivity`: makes a leader step down that its followers cannot use.
-//! - `membership`: makes raft's configuration follow the table of members.
-//! - `apply`: the worker that owns the machine. `flush`: the worker that makes its state durable.
-//! - `agreement`: whether state and log belong together. `holds`: the log that must stay while a snapshot is sent.
-//! - `core`: what these modules share. `start`: puts them together; `error`: why a node did not start.
-//! - `driver`: looks after them while they run, and keeps the log short. `leadership`: hands leadership over.
+//! - `node`: the interface for the layers above. `core`: the shared state. `start`, `thread`, `error`: startup.
+//! - `types`: openraft's type configuration, and conversions.
+//! - `log_storage`, `state_machine`: openraft's storage traits.
+//! - `proposer`, `read_index`: batch writes and reads, each in a `batch_queue`. `forward`: forwards writes to the
+//!   leader.
+//! - `feature_level`: restricts proposals in a mixed-version cluster.
+//! - `network`, `inbound`: outgoing and incoming peer RPCs. `wire`: message conversion and validation.
+//! - `inflight`: keeps openraft from attributing a response to a later request.
+//! - `handshake`, `divergence`, `corruption_check`: detect lost data, diverged logs and diverged states.
+//! - `snapshot_sender`, `snapshot_receiver`: snapshot transfer. `log_pins`: retains the log meanwhile.
+//! - `health`: the leader's view of its peers. `lease`: keep-alives and expiry.
+//! - `leadership`: leadership transfer. `connectivity`: makes a partly unreachable leader step down.
+//! - `membership`: reconciles the Raft configuration with the member table.
+//! - `apply`: the worker that owns the state machine. `flush`: the worker that makes its state durable.
+//! - `reconcile`: checks at startup that the state and the log are consistent.
+//! - `driver`: periodic maintenance, log purging and shutdown. `auto_compaction`, `defragment`: database maintenance.
 
-pub mod agreement;
-pub mod apply;
+pub(crate) mod apply;
 mod auto_compaction;
-#[cfg(test)]
-pub(crate) mod bare;
 mod batch_queue;
 mod connectivity;
 mod core;
@@ -35,17 +32,18 @@ mod flush;
 mod forward;
 mod handshake;
 mod health;
-mod holds;
 mod inbound;
 mod inflight;
 mod leadership;
 mod lease;
+mod log_pins;
 mod log_storage;
 mod membership;
 mod network;
 pub mod node;
 mod proposer;
 mod read_index;
+pub mod reconcile;
 mod snapshot_receiver;
 mod snapshot_sender;
 #[cfg(test)]
@@ -54,19 +52,18 @@ mod start;
 mod state_machine;
 #[cfg(test)]
 mod storage_tests;
+#[cfg(test)]
+pub(crate) mod test_node;
 mod thread;
 mod types;
 mod wire;
 
-pub use core::Core;
+pub(crate) use core::Core;
 
 pub use error::StartError;
-pub use log_storage::{LogReader, LogStorage};
-/// The runtime interface that consensus runs on; the simulation implements it.
-pub use openraft::AsyncRuntime;
-pub use start::{Beginning, NodeOptions, start};
-pub use state_machine::{SnapshotHandle, StateMachineAdapter, received};
+pub use start::{BootstrapMode, NodeOptions, start};
+pub(crate) use state_machine::StateMachineAdapter;
 pub(crate) use thread::RaftThread;
-pub use types::Types;
+pub(crate) use types::Types;
 
 type RaftOf<R> = openraft::Raft<Types<R>, StateMachineAdapter>;

@@ -1,4 +1,4 @@
-//! openraft's way to the other members, over any transport of the peer protocol.
+//! Implements openraft's network traits on a peer transport.
 
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
@@ -18,60 +18,60 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{AsyncRuntime, OptionalSend};
 
 use super::connectivity::Connectivity;
-use super::inflight::OnItsWay;
+use super::inflight::InflightAppends;
 use super::state_machine::SnapshotHandle;
 use super::types::Types;
 use super::{snapshot_sender, wire};
-use crate::storage::peer_progress::Memory;
-use crate::transport::{LinkError, Peer as Link, Transport};
+use crate::storage::peer_progress::PeerProgressStore;
+use crate::transport::{Peer as Link, PeerError, Transport};
 
-/// Opening a stream may take at least this long, even if a heartbeat may not.
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+/// The minimum timeout for opening a stream or transferring leadership, even if the heartbeat timeout is shorter.
+const MIN_RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// If a connected follower answers no request for this long, because its disk hangs, its stream is opened anew. Until
-/// then the leader's log is kept for it.
-const SILENCE: Duration = Duration::from_secs(30);
+/// The stream is reopened if a connected follower does not respond for this long, for example because its disk hangs.
+/// Until then the leader retains the log for it.
+const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Pause after a snapshot that was not installed. It doubles each time, because each try creates files. The first one is
-/// short: a member that is starting refuses snapshots.
-const SNAPSHOT_PAUSE: Duration = Duration::from_millis(200);
-const MAX_SNAPSHOT_PAUSE: Duration = Duration::from_secs(10);
+/// The backoff after a failed snapshot. It doubles each time, because each attempt creates files. It starts short,
+/// because a member that is starting rejects snapshots.
+const INITIAL_SNAPSHOT_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(10);
 
-/// After a failure, the next try comes this much later.
-const PAUSE: Duration = Duration::from_millis(50);
+/// The delay before a failed RPC is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Makes links to peers.
-pub(super) struct Peers {
+/// Creates openraft's network clients.
+pub(super) struct NetworkFactory {
     pub(super) transport: Arc<dyn Transport>,
-    pub(super) memory: Arc<Memory>,
+    pub(super) peer_progress: Arc<PeerProgressStore>,
     pub(super) reader: Reader,
     pub(super) connectivity: Arc<Connectivity>,
 }
 
-/// A link to one peer. openraft takes one for entries, one for heartbeats, and one for each vote.
+/// A client for one peer. openraft creates one for replication, one for heartbeats, and one for each vote.
 pub(super) struct Peer {
     transport: Arc<dyn Transport>,
-    memory: Arc<Memory>,
+    peer_progress: Arc<PeerProgressStore>,
     reader: Reader,
     connectivity: Arc<Connectivity>,
     to: u64,
-    /// The link for streams; made when the first one is opened.
-    own: Option<Arc<dyn Link>>,
-    snapshot_pause: Duration,
+    /// The link for streams, created when the first one is opened.
+    stream_link: Option<Arc<dyn Link>>,
+    snapshot_backoff: Duration,
 }
 
-impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for Peers {
+impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for NetworkFactory {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, _: &openraft::impls::EmptyNode) -> Peer {
         Peer {
             transport: self.transport.clone(),
-            memory: self.memory.clone(),
+            peer_progress: self.peer_progress.clone(),
             reader: self.reader.clone(),
             connectivity: self.connectivity.clone(),
             to: target,
-            own: None,
-            snapshot_pause: SNAPSHOT_PAUSE,
+            stream_link: None,
+            snapshot_backoff: INITIAL_SNAPSHOT_BACKOFF,
         }
     }
 }
@@ -80,28 +80,28 @@ fn rpc_error<R: AsyncRuntime>(error: impl std::error::Error + 'static) -> RPCErr
     Unreachable::from_string(error.to_string()).into()
 }
 
-fn link_error<R: AsyncRuntime>(error: LinkError) -> RPCError<Types<R>> {
+fn peer_error<R: AsyncRuntime>(error: PeerError) -> RPCError<Types<R>> {
     match error {
-        LinkError::Broken(text) => NetworkError::from_string(text).into(),
+        PeerError::Interrupted(message) => NetworkError::from_string(message).into(),
         other => rpc_error(other),
     }
 }
 
-fn too_late<R: AsyncRuntime>() -> RPCError<Types<R>> {
-    NetworkError::from_string("no answer in time".to_owned()).into()
+fn timed_out<R: AsyncRuntime>() -> RPCError<Types<R>> {
+    NetworkError::from_string("the request timed out".to_owned()).into()
 }
 
 impl Peer {
-    fn own(&mut self) -> &Arc<dyn Link> {
-        self.own
+    fn stream_link(&mut self) -> &Arc<dyn Link> {
+        self.stream_link
             .get_or_insert_with(|| self.transport.link(self.to, "log"))
     }
 }
 
-/// A member said that it does not have an entry that it has acknowledged.
+/// A member reported that it lacks an entry that it has acknowledged.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "member {member:x} does not have entry {index}, which it has acknowledged: its data folder was lost"
+    "member {member:x} does not have entry {index}, which it has acknowledged: its data directory was lost"
 )]
 struct LostEntry {
     member: u64,
@@ -111,13 +111,13 @@ struct LostEntry {
 impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     type SnapshotData = SnapshotHandle;
 
-    /// Not used: everything goes through streams.
+    /// Unused, because all appends are streamed.
     async fn append_entries(
         &mut self,
         _: AppendEntriesRequest<Types<R>>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
-        Err(Unreachable::from_string("entries go through streams".to_owned()).into())
+        Err(Unreachable::from_string("only streamed appends are supported".to_owned()).into())
     }
 
     fn stream_append<'s, S>(
@@ -134,63 +134,70 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
     {
-        let link = self.own().clone();
-        let (memory, to) = (self.memory.clone(), self.to);
+        let link = self.stream_link().clone();
+        let (peer_progress, to) = (self.peer_progress.clone(), self.to);
         let connectivity = self.connectivity.clone();
         Box::pin(async move {
             if connectivity.is_paused() {
-                R::sleep(PAUSE).await;
+                R::sleep(RETRY_DELAY).await;
                 return Err(
                     Unreachable::from_string("this leader is stepping down".to_owned()).into(),
                 );
             }
-            let pause = connectivity.clone();
-            let input = input.take_while(move |_| future::ready(!pause.is_paused()));
-            let on_its_way = Arc::<OnItsWay>::default();
-            let sending = on_its_way.clone();
+            let input_connectivity = connectivity.clone();
+            let input = input.take_while(move |_| future::ready(!input_connectivity.is_paused()));
+            let inflight = Arc::<InflightAppends>::default();
+            let sending = inflight.clone();
             // All requests of a stream have the same leader and term.
             let leader = Arc::new(OnceLock::new());
-            let asking = leader.clone();
+            let leader_slot = leader.clone();
             let requests = input.map(move |request: AppendEntriesRequest<Types<R>>| {
-                asking.get_or_init(|| wire::Here::asking(&request.vote));
+                leader_slot.get_or_init(|| wire::Recipient::from_own_vote(&request.vote));
                 let last = request.entries.last().map(|entry| entry.log_id);
                 sending.sent(request.prev_log_id, last.or(request.prev_log_id));
                 wire::append_request(request)
             });
             let opened = link.append(Box::pin(requests));
-            let patience = option.hard_ttl().max(LEAST_PATIENCE);
-            let answers = match R::timeout(patience, opened).await.map_err(|_| too_late())? {
-                Ok(answers) => answers,
+            let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
+            let responses = match R::timeout(timeout, opened).await.map_err(|_| timed_out())? {
+                Ok(responses) => responses,
                 Err(error) => {
                     connectivity.replication_failed(to);
-                    // openraft pauses only before it sends a request, and a stream that did not open asks for none.
-                    R::sleep(PAUSE).await;
-                    return Err(link_error(error));
+                    // openraft backs off only before sending a request, and a stream that failed to open never pulls
+                    // one.
+                    R::sleep(RETRY_DELAY).await;
+                    return Err(peer_error(error));
                 }
             };
-            let results = stream::unfold(answers, move |mut answers| {
-                let (on_its_way, memory) = (on_its_way.clone(), memory.clone());
+            let results = stream::unfold(responses, move |mut responses| {
+                let (inflight, peer_progress) = (inflight.clone(), peer_progress.clone());
                 let (leader, connectivity) = (leader.clone(), connectivity.clone());
                 async move {
                     loop {
-                        let answer = R::timeout(SILENCE, answers.next()).await;
-                        // There is no answer before the first request.
-                        let here = leader.get().copied().unwrap_or_default();
-                        let result = match answer {
-                            Ok(answer) => match answer? {
-                                Ok(reply) => wire::append_result(reply, here).map_err(rpc_error),
+                        let response = R::timeout(STREAM_IDLE_TIMEOUT, responses.next()).await;
+                        // No response can arrive before the first request is sent.
+                        let recipient = leader.get().copied().unwrap_or_default();
+                        let result = match response {
+                            Ok(response) => match response? {
+                                Ok(response) => {
+                                    wire::append_result(response, recipient).map_err(rpc_error)
+                                }
                                 Err(error) => {
                                     connectivity.replication_failed(to);
-                                    Err(link_error(error))
+                                    Err(peer_error(error))
                                 }
                             },
-                            Err(_) if on_its_way.is_empty() => continue,
-                            Err(_) => Err(too_late()),
+                            Err(_) if inflight.is_empty() => continue,
+                            Err(_) => Err(timed_out()),
                         };
                         let result = match result {
-                            // Consensus relies on acknowledged entries, and must not hear that one is gone.
+                            // openraft relies on acknowledged entries, so it must not see a conflict at one of them.
                             Ok(Err(StreamAppendError::Conflict(missing)))
-                                if memory.has_acknowledged(to, here.term, missing.index) =>
+                                if peer_progress.has_acknowledged(
+                                    to,
+                                    recipient.term,
+                                    missing.index,
+                                ) =>
                             {
                                 Err(rpc_error(LostEntry {
                                     member: to,
@@ -199,18 +206,18 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                             }
                             result => result,
                         };
-                        let is_told = match &result {
+                        let should_report = match &result {
                             Ok(Ok(matched)) => {
                                 if let Some(last) = matched {
                                     let last = wire::log_id(last);
-                                    memory.acknowledged(to, here.term, last);
+                                    peer_progress.record_ack(to, recipient.term, last);
                                 }
-                                on_its_way.answered(matched)
+                                inflight.acknowledge(matched)
                             }
                             _ => true,
                         };
-                        if is_told {
-                            return Some((result, answers));
+                        if should_report {
+                            return Some((result, responses));
                         }
                     }
                 }
@@ -224,20 +231,22 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let asked = self
+        let rpc = self
             .transport
             .control(self.to)
             .vote(wire::vote_request(&request, false));
-        let reply = R::timeout(option.hard_ttl(), asked)
+        let response = R::timeout(option.hard_ttl(), rpc)
             .await
-            .map_err(|_| too_late())?
-            .map_err(link_error)?;
-        if reply.is_granted {
-            self.memory.voted(self.to, request.vote.leader_id.term);
-            // Save the vote before it counts. If that fails on a full disk, the cluster must go on anyway.
-            let _ = self.memory.saved().await;
+            .map_err(|_| timed_out())?
+            .map_err(peer_error)?;
+        if response.is_granted {
+            self.peer_progress
+                .record_vote(self.to, request.vote.leader_id.term);
+            // Persist the vote before it is counted. If that fails on a full disk, the election must still proceed.
+            let _ = self.peer_progress.flush().await;
         }
-        wire::vote_response(reply, wire::Here::asking(&request.vote)).map_err(rpc_error)
+        wire::raft_vote_response(response, wire::Recipient::from_own_vote(&request.vote))
+            .map_err(rpc_error)
     }
 
     async fn pre_vote(
@@ -245,15 +254,16 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let asked = self
+        let rpc = self
             .transport
             .control(self.to)
             .vote(wire::vote_request(&request, true));
-        let reply = R::timeout(option.hard_ttl(), asked)
+        let response = R::timeout(option.hard_ttl(), rpc)
             .await
-            .map_err(|_| too_late())?
-            .map_err(link_error)?;
-        wire::vote_response(reply, wire::Here::asking(&request.vote)).map_err(rpc_error)
+            .map_err(|_| timed_out())?
+            .map_err(peer_error)?;
+        wire::raft_vote_response(response, wire::Recipient::from_own_vote(&request.vote))
+            .map_err(rpc_error)
     }
 
     async fn full_snapshot(
@@ -264,11 +274,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
         let link = self.transport.link(self.to, "snapshot");
-        let here = wire::Here::asking(&vote);
+        let recipient = wire::Recipient::from_own_vote(&vote);
         let state = (snapshot.snapshot, &self.reader);
         let sending = snapshot_sender::send::<R>(&*link, self.to, wire::vote(&vote), state);
         match future::select(Box::pin(sending), Box::pin(cancel)).await {
-            Either::Left((Ok(Some(vote)), _)) => match wire::ballot(Some(vote), here) {
+            Either::Left((Ok(Some(vote)), _)) => match wire::validate_vote(Some(vote), recipient) {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(rpc_error::<R>(error).into()),
             },
@@ -280,19 +290,20 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                 tracing::warn!(
                     member = format!("{:x}", self.to),
                     %error,
-                    "cannot send the state to a member that is far behind; will retry"
+                    "failed to send a snapshot; will retry"
                 );
-                let pause = self.snapshot_pause;
-                // A member that was away may come back at any time, and the tries to connect have taken seconds.
-                if matches!(error, LinkError::Refused(_)) {
-                    self.snapshot_pause = (2 * pause).min(MAX_SNAPSHOT_PAUSE);
+                let backoff = self.snapshot_backoff;
+                // Do not back off further for an unreachable member: it may return at any time, and the connection
+                // attempts have already taken seconds.
+                if matches!(error, PeerError::Rejected(_)) {
+                    self.snapshot_backoff = (2 * backoff).min(MAX_SNAPSHOT_BACKOFF);
                 }
                 if let Either::Right((closed, _)) =
-                    future::select(Box::pin(R::sleep(pause)), cancel).await
+                    future::select(Box::pin(R::sleep(backoff)), cancel).await
                 {
                     return Err(StreamingError::Closed(closed));
                 }
-                Err(link_error::<R>(error).into())
+                Err(peer_error::<R>(error).into())
             }
             Either::Right((closed, _)) => Err(StreamingError::Closed(closed)),
         }
@@ -303,23 +314,23 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         request: TransferLeaderRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<R>>, RPCError<Types<R>>> {
-        let asked = self
+        let rpc = self
             .transport
             .control(self.to)
             .transfer_leader(wire::transfer_request(&request));
-        let patience = option.hard_ttl().max(LEAST_PATIENCE);
-        let reply = R::timeout(patience, asked)
+        let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
+        let response = R::timeout(timeout, rpc)
             .await
-            .map_err(|_| too_late())?
-            .map_err(link_error)?;
-        if reply.refusal.is_empty() {
+            .map_err(|_| timed_out())?
+            .map_err(peer_error)?;
+        if response.rejection_reason.is_empty() {
             Ok(Ok(()))
         } else {
-            Err(Unreachable::from_string(reply.refusal).into())
+            Err(Unreachable::from_string(response.rejection_reason).into())
         }
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(std::iter::repeat(PAUSE)))
+        Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
 }

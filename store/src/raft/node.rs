@@ -1,7 +1,7 @@
-//! The only way from the services to the rest of the node: propose, read, watch, ask for the status.
+//! The interface through which services propose, read, watch and query the status.
 //!
-//! Not generic and cheap to clone; what runs underneath (tokio or the simulation, RocksDB or memory)
-//! is decided where a node is started.
+//! A [`Node`] is cheap to clone and not generic. The runtime (tokio or the simulation) and the engine (RocksDB or
+//! memory) are chosen at startup.
 
 use std::future::Future;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
@@ -17,34 +17,36 @@ use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, AlarmType, LeaseGrantRequest, LeaseGrantResponse, RangeRequest, ResponseHeader,
 };
-use holdfast_state::auth::{Access, Caller as Known};
+use holdfast_state::auth::{Access, Caller as AuthCaller};
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{Auth, CommandResponse, Reader, StateEngine, View};
 
 use super::{Core, feature_level};
 use crate::auth::{Caller, Sessions};
 use crate::metrics::Metrics;
-use crate::storage::gc::Sweeps;
-use crate::storage::quota::Accepted;
-use crate::storage::write_gate::{Admission, Verdict};
-use crate::types::{CallError, LeaseLeft, MoveError, NodeStatus, Renewed, SeenByLeader};
+use crate::storage::gc::GcHandle;
+use crate::storage::quota::QuotaReservation;
+use crate::storage::write_gate::{WriteDecision, WriteGate};
+use crate::types::{
+    KeepAliveResult, LeaderView, LeaseTtlStatus, NodeError, NodeStatus, TransferLeaderError,
+};
 use crate::validation;
 use crate::watch::Hub;
 
-/// The context of every call: on whose behalf, and until when.
+/// The context of a request: its caller and its timeout.
 #[derive(Debug)]
-pub struct Call {
-    /// In whose name.
+pub struct RequestContext {
+    /// The caller on whose behalf the request runs.
     pub caller: Caller,
-    /// For a call of the node itself: the user for whom it writes. The history of the keys tells this name.
+    /// For an internal request, the user on whose behalf it writes. This name is recorded in the key history.
     pub author: String,
-    /// How long the caller waits at most.
+    /// The request timeout.
     pub timeout: Duration,
-    /// Where the time went, filled in as the call goes on.
+    /// The latency breakdown, filled in as the request proceeds.
     pub timings: Timings,
 }
 
-/// Where the time of a write went, for the slow-request log. In microseconds.
+/// The latency breakdown of a write in microseconds, for the slow-request log.
 #[derive(Debug, Default)]
 pub struct Timings {
     queued: AtomicU32,
@@ -53,7 +55,7 @@ pub struct Timings {
 }
 
 impl Timings {
-    /// The time for waiting for its turn, for getting into the log of a quorum, and for being applied.
+    /// Returns the time spent queued, committing and applying.
     pub fn stages(&self) -> [(&'static str, Duration); 3] {
         let read = |stage: &AtomicU32| Duration::from_micros(stage.load(Ordering::Relaxed).into());
         [
@@ -64,14 +66,14 @@ impl Timings {
     }
 }
 
-impl Call {
-    /// A call of the node itself, which may do everything.
+impl RequestContext {
+    /// Creates the context of an internal request, which has all permissions.
     pub fn new(timeout: Duration) -> Self {
-        Self::of(Caller::Node, timeout)
+        Self::for_caller(Caller::Node, timeout)
     }
 
-    /// A call in somebody's name.
-    pub fn of(caller: Caller, timeout: Duration) -> Self {
+    /// Creates the context of a request on behalf of `caller`.
+    pub fn for_caller(caller: Caller, timeout: Duration) -> Self {
         Self {
             caller,
             author: String::new(),
@@ -81,29 +83,29 @@ impl Call {
     }
 }
 
-fn denied(denial: AuthError) -> CallError {
-    CallError::Refused(denial.into())
+fn denied(denial: AuthError) -> NodeError {
+    NodeError::Rejected(denial.into())
 }
 
-/// What a node needs from consensus, on any runtime.
+/// The Raft operations that a node needs, independent of the runtime.
 pub(crate) trait Control: Send + Sync {
     fn status(&self) -> NodeStatus;
 
-    /// How the leader sees the cluster. For a node on its own, nothing is known.
-    fn seen_by_leader(&self) -> BoxFuture<Result<SeenByLeader, CallError>> {
-        Box::pin(std::future::ready(Ok(SeenByLeader::default())))
+    /// Returns the leader's view of the cluster. The default is empty.
+    fn leader_view(&self) -> BoxFuture<Result<LeaderView, NodeError>> {
+        Box::pin(std::future::ready(Ok(LeaderView::default())))
     }
 
-    /// Asks the leader what is left of a lease.
-    fn lease_left(&self, id: i64) -> BoxFuture<Result<Option<LeaseLeft>, CallError>>;
+    /// Requests a lease's remaining TTL from the leader.
+    fn lease_time_to_live(&self, id: i64) -> BoxFuture<Result<Option<LeaseTtlStatus>, NodeError>>;
 
-    /// Waits until a removed member has lost its vote.
-    fn wait_until_demoted(&self, _id: u64, _until: Duration) -> BoxFuture<Result<(), CallError>> {
+    /// Waits until a removed member is no longer a voter.
+    fn wait_until_demoted(&self, _id: u64, _until: Duration) -> BoxFuture<Result<(), NodeError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
     fn shutdown(&self) -> BoxFuture<()>;
-    fn move_leader(&self, to: u64) -> BoxFuture<Result<(), MoveError>>;
+    fn move_leader(&self, to: u64) -> BoxFuture<Result<(), TransferLeaderError>>;
 }
 
 /// A running node.
@@ -119,11 +121,11 @@ struct Inner {
 
 impl Node {
     pub(crate) fn new(core: Arc<Core>, control: Arc<dyn Control>) -> Self {
-        // The hub is a part of the core: it must not keep the core alive.
-        let whole = Arc::downgrade(&core);
-        core.hub.on_fault(move |reason| {
-            if let Some(core) = whole.upgrade() {
-                core.stop_for(reason);
+        // The core owns the hub, so the hub must not keep the core alive.
+        let weak_core = Arc::downgrade(&core);
+        core.hub.on_error(move |reason| {
+            if let Some(core) = weak_core.upgrade() {
+                core.stop_with_error(reason);
             }
         });
         Self {
@@ -131,101 +133,105 @@ impl Node {
         }
     }
 
-    /// Whether a caller may have what is asked for, by the rights and leases that this member knows. Returns the caller as
-    /// the rule knows it.
-    pub fn judge<'a>(
+    /// Authorizes an access against the local permissions and leases. Returns the resolved caller.
+    pub fn authorize_local<'a>(
         &self,
         caller: &'a Caller,
-        asked: Access<'_>,
+        access: Access<'_>,
         auth: &Auth,
-    ) -> Result<Known<'a>, AuthError> {
+    ) -> Result<AuthCaller<'a>, AuthError> {
         let core = &self.inner.core;
-        let known = caller.known(auth, || core.clock.now())?;
-        auth.authorize(known, asked, core.reader.leases())?;
-        Ok(known)
+        let resolved = caller.resolve(auth, || core.clock.now())?;
+        auth.authorize(resolved, access, core.reader.leases())?;
+        Ok(resolved)
     }
 
-    /// Returns if the caller may have what is asked for, and then as whom the rule knows it.
-    pub async fn permit<'a>(
+    /// Authorizes an access, and returns the resolved caller.
+    pub async fn authorize<'a>(
         &self,
-        call: &'a Call,
-        asked: Access<'_>,
-    ) -> Result<Known<'a>, CallError> {
-        let judged = self.judge(&call.caller, asked, &self.reader().view().auth);
-        match judged {
-            Ok(known) => Ok(known),
-            // The right may be so new that this member has not heard of it.
+        ctx: &'a RequestContext,
+        access: Access<'_>,
+    ) -> Result<AuthCaller<'a>, NodeError> {
+        let result = self.authorize_local(&ctx.caller, access, &self.reader().view().auth);
+        match result {
+            Ok(resolved) => Ok(resolved),
+            // The permission may have been granted too recently for this member to have applied it.
             Err(denial) => {
-                let judged = Box::pin(self.judge_again(call, asked, denial)).await;
-                judged.map(|(known, _)| known)
+                let result = Box::pin(self.reauthorize(ctx, access, denial)).await;
+                result.map(|(resolved, _)| resolved)
             }
         }
     }
 
-    /// The state from which a read is served, if the caller may have what it asks for: the newest one that a quorum
-    /// confirms, or for a serializable read just the local one.
+    /// Authorizes a read, and returns the view to serve it from: the latest one confirmed by a quorum, or the local one
+    /// for a serializable read.
     pub async fn read(
         &self,
-        call: &Call,
-        asked: Access<'_>,
+        ctx: &RequestContext,
+        access: Access<'_>,
         is_serializable: bool,
-    ) -> Result<Arc<View>, CallError> {
+    ) -> Result<Arc<View>, NodeError> {
         if !is_serializable {
-            self.read_barrier(call).await?;
+            self.read_barrier(ctx).await?;
         }
         let view = self.reader().view();
-        match self.judge(&call.caller, asked, &view.auth) {
+        match self.authorize_local(&ctx.caller, access, &view.auth) {
             Ok(_) => Ok(view),
             Err(denial) if is_serializable => {
-                let judged = Box::pin(self.judge_again(call, asked, denial)).await;
-                judged.map(|(_, view)| view)
+                let result = Box::pin(self.reauthorize(ctx, access, denial)).await;
+                result.map(|(_, view)| view)
             }
             Err(denial) => Err(denied(denial)),
         }
     }
 
-    /// Judges by the newest state. If there is none, the first denial stands.
-    async fn judge_again<'a>(
+    /// Authorizes again after a read barrier. If the barrier fails, returns the first denial.
+    async fn reauthorize<'a>(
         &self,
-        call: &'a Call,
-        asked: Access<'_>,
+        ctx: &'a RequestContext,
+        access: Access<'_>,
         first: AuthError,
-    ) -> Result<(Known<'a>, Arc<View>), CallError> {
-        if self.read_barrier(call).await.is_err() {
+    ) -> Result<(AuthCaller<'a>, Arc<View>), NodeError> {
+        if self.read_barrier(ctx).await.is_err() {
             return Err(denied(first));
         }
         let view = self.reader().view();
-        let judged = self.judge(&call.caller, asked, &view.auth);
-        judged.map(|known| (known, view)).map_err(denied)
+        let result = self.authorize_local(&ctx.caller, access, &view.auth);
+        result.map(|resolved| (resolved, view)).map_err(denied)
     }
 
-    /// Puts a write through consensus, if the caller may do it and there is room for it. Returns once this member has
-    /// applied it.
-    pub async fn propose(&self, call: &Call, op: Op) -> Result<CommandResponse, CallError> {
+    /// Authorizes a write, checks the quota and disk space, and proposes it. Returns once this member has applied it.
+    pub async fn propose(
+        &self,
+        ctx: &RequestContext,
+        op: Op,
+    ) -> Result<CommandResponse, NodeError> {
         if matches!(&op, Op::Txn(txn) if validation::is_too_deep(txn)) {
-            return Err(CallError::TooLarge);
+            return Err(NodeError::TooLarge);
         }
         let core = &self.inner.core;
-        let sender = if core.enforces_rights() {
-            self.permit(call, Access::Command(&op)).await?
+        let sender = if core.is_auth_enabled() {
+            self.authorize(ctx, Access::Command(&op)).await?
         } else {
-            call.caller.unnamed()
+            ctx.caller.without_user()
         };
         let is_alarm_on = || {
             let alarms = &core.reader.view().alarms;
             alarms.is_active_for(AlarmType::Nospace, core.member_id)
         };
-        match core.admission.judge(&op, &*core.engine, is_alarm_on) {
-            Verdict::Welcome(accepted) => self.submit(call, sender, op, Some(accepted)).await,
-            Verdict::DiskFull => Err(CallError::NoSpace),
-            Verdict::OverQuota => {
-                // Raise the alarm only once: while it is on its way, further refusals do not repeat it.
-                if let Some(_raising) = core.admission.quota.raise()
+        match core.write_gate.check(&op, &*core.engine, is_alarm_on) {
+            WriteDecision::Accepted(reservation) => {
+                self.submit(ctx, sender, op, Some(reservation)).await
+            }
+            WriteDecision::DiskFull => Err(NodeError::NoSpace),
+            WriteDecision::OverQuota => {
+                // Raise the alarm only once: further rejections do not repeat it while the proposal is in flight.
+                if let Some(_raising) = core.write_gate.quota.try_raise_alarm()
                     && !is_alarm_on()
                 {
-                    Box::pin(self.raise_no_space(call.timeout)).await;
+                    Box::pin(self.raise_no_space(ctx.timeout)).await;
                 }
-                Err(CallError::NoSpace)
+                Err(NodeError::NoSpace)
             }
         }
     }
@@ -233,80 +239,80 @@ impl Node {
     /// Grants a lease. If the request has no ID, a random one is chosen.
     pub async fn grant_lease(
         &self,
-        call: &Call,
+        ctx: &RequestContext,
         mut request: LeaseGrantRequest,
-    ) -> Result<LeaseGrantResponse, CallError> {
+    ) -> Result<LeaseGrantResponse, NodeError> {
         while request.id == 0 {
             // Hash map keys are unpredictable, so a client cannot guess the next ID.
             let random = RandomState::new().build_hasher().finish();
             request.id = random.cast_signed() & i64::MAX;
         }
-        match self.propose(call, Op::LeaseGrant(request)).await? {
+        match self.propose(ctx, Op::LeaseGrant(request)).await? {
             CommandResponse::LeaseGrant(response) => Ok(response),
-            _ => Err(CallError::unexpected_response()),
+            _ => Err(NodeError::unexpected_response()),
         }
     }
 
-    /// Changes the table of members, and returns it. A removal returns only once the quorum has shrunk: the operator may
-    /// switch the removed machine off right after that.
+    /// Changes the member table, and returns it. A removal returns only once the quorum has shrunk, because the
+    /// operator may turn off the removed machine immediately afterwards.
     pub async fn change_members(
         &self,
-        call: &Call,
+        ctx: &RequestContext,
         change: Change,
-    ) -> Result<CommandResponse, CallError> {
-        let until = self.inner.core.clock.now() + call.timeout;
+    ) -> Result<CommandResponse, NodeError> {
+        let deadline = self.inner.core.clock.now() + ctx.timeout;
         let removed = match &change {
             Change::Remove(remove) => Some(remove.id),
             _ => None,
         };
         let change = Some(change);
-        let answer = self
-            .propose(call, Op::MemberChange(MemberChange { change }))
+        let response = self
+            .propose(ctx, Op::MemberChange(MemberChange { change }))
             .await?;
         if let Some(id) = removed {
-            self.inner.control.wait_until_demoted(id, until).await?;
+            self.inner.control.wait_until_demoted(id, deadline).await?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Raises the alarm that stops all writes of the cluster until an operator has made room.
+    /// Raises the NOSPACE alarm, which rejects writes on all members until an operator frees space.
     async fn raise_no_space(&self, timeout: Duration) {
         let core = &self.inner.core;
-        let quota = &core.admission.quota;
+        let quota = &core.write_gate.quota;
         let alarm = Op::Alarm(AlarmRequest {
             action: AlarmAction::Activate as i32,
             member_id: core.member_id,
             alarm: AlarmType::Nospace as i32,
         });
-        let call = Call::new(timeout);
-        let raised = self.submit(&call, Known::Node, alarm, None).await;
+        let ctx = RequestContext::new(timeout);
+        let raised = self.submit(&ctx, AuthCaller::Node, alarm, None).await;
         tracing::warn!(
             size_bytes = quota.size(),
             size_in_use_bytes = quota.size_in_use(),
             error = raised.err().map(|error| error.to_string()),
-            "the database has reached its quota: the alarm NOSPACE is raised and writes are refused; compact, \
+            "the database has reached its quota: the NOSPACE alarm is raised and writes are rejected; compact, \
              defragment and `etcdctl alarm disarm`, or start with a larger --quota-backend-bytes and disarm"
         );
     }
 
-    /// Puts a command through consensus without a check for room. It says in whose name, because rights may change before
-    /// it is applied. `accepted` counts until the command has its outcome, even if the caller leaves.
+    /// Proposes a command without checking for space. The command names its user, because permissions may change before
+    /// it is applied. The quota reservation is held until the command completes, even if the request is cancelled.
     async fn submit(
         &self,
-        call: &Call,
-        sender: Known<'_>,
+        ctx: &RequestContext,
+        sender: AuthCaller<'_>,
         mut op: Op,
-        accepted: Option<Accepted>,
-    ) -> Result<CommandResponse, CallError> {
+        reservation: Option<QuotaReservation>,
+    ) -> Result<CommandResponse, NodeError> {
         let core = &self.inner.core;
         feature_level::check(core, &mut op)?;
         let (user, auth_revision) = match sender {
-            Known::Node => (call.author.as_str(), 0),
-            Known::Client { user, revision } => (user, revision),
+            AuthCaller::Node => (ctx.author.as_str(), 0),
+            AuthCaller::Client { user, revision } => (user, revision),
         };
         let command = Command {
-            member: core.member_id,
-            boot: core.boot,
+            member_id: core.member_id,
+            boot_count: core.boot_count,
             user: user.to_owned(),
             auth_revision,
             op: Some(op),
@@ -314,68 +320,77 @@ impl Node {
         };
         let proposed = core
             .proposals
-            .submit(command, core.clock.now(), call.timeout, accepted)?
+            .submit(command, core.clock.now(), ctx.timeout, reservation)?
             .await
-            .map_err(|_| CallError::Stopped)?;
+            .map_err(|_| NodeError::Stopped)?;
         let [queued, committed, applied] = proposed
             .stages
             .map(|stage| u32::try_from(stage.as_micros()).unwrap_or(u32::MAX));
-        call.timings.queued.store(queued, Ordering::Relaxed);
-        call.timings.committed.store(committed, Ordering::Relaxed);
-        call.timings.applied.store(applied, Ordering::Relaxed);
+        ctx.timings.queued.store(queued, Ordering::Relaxed);
+        ctx.timings.committed.store(committed, Ordering::Relaxed);
+        ctx.timings.applied.store(applied, Ordering::Relaxed);
         proposed.result
     }
 
-    /// After this returns, a new view of [`Node::reader`] holds every write that was acknowledged before the call.
-    pub async fn read_barrier(&self, call: &Call) -> Result<(), CallError> {
+    /// Waits until a new view from [`Node::reader`] includes every write that was acknowledged before this call.
+    pub async fn read_barrier(&self, ctx: &RequestContext) -> Result<(), NodeError> {
         let core = &self.inner.core;
-        core.reads.submit(core.clock.now(), call.timeout)?.await
+        core.reads.submit(core.clock.now(), ctx.timeout)?.await
     }
 
-    /// Asks the leader to keep leases alive. Returns the outcome for each, in their order. Harmless to repeat.
-    pub async fn keep_alive(&self, call: &Call, ids: Vec<i64>) -> Result<Vec<Renewed>, CallError> {
+    /// Renews leases on the leader. Returns one result for each ID, in order. Safe to retry.
+    pub async fn keep_alive(
+        &self,
+        ctx: &RequestContext,
+        ids: Vec<i64>,
+    ) -> Result<Vec<KeepAliveResult>, NodeError> {
         let core = &self.inner.core;
         let now = core.clock.now();
-        // On the leader the deadlines move at once: the leases must not run out while an earlier round is stalled.
+        // On the leader, extend the deadlines immediately, so that the leases cannot expire while an earlier round is
+        // stalled.
         for &id in &ids {
             core.lessor.renew(id, now);
         }
-        let until = now + call.timeout;
-        core.renewals.submit(ids, until)?.await
+        let deadline = now + ctx.timeout;
+        core.renewals.submit(ids, deadline)?.await
     }
 
-    /// Asks the leader what is left of a lease; none if there is no such lease.
-    pub async fn lease_left(&self, id: i64) -> Result<Option<LeaseLeft>, CallError> {
-        self.inner.control.lease_left(id).await
+    /// Requests a lease's remaining TTL from the leader. Returns `None` if the lease does not exist.
+    pub async fn lease_time_to_live(&self, id: i64) -> Result<Option<LeaseTtlStatus>, NodeError> {
+        self.inner.control.lease_time_to_live(id).await
     }
 
-    /// The ids of all leases, in the order in which they end, as far as this member knows it.
+    /// Returns the IDs of all leases, ordered by expiry as far as this member knows it.
     pub fn leases(&self) -> Vec<i64> {
         let core = &self.inner.core;
         core.lessor.by_deadline().unwrap_or_else(|| {
             let mut all = core.reader.leases().all();
-            all.sort_unstable_by_key(|(id, term)| (term.remaining_ttl(), *id));
+            all.sort_unstable_by_key(|(id, lease_ttl)| (lease_ttl.remaining_ttl(), *id));
             all.into_iter().map(|(id, _)| id).collect()
         })
     }
 
-    /// Returns once this member has removed from its disk, durably, what a compaction to `revision` gave up. It does
-    /// not wait for versions that running reads still need.
-    pub async fn swept(&self, revision: i64, timeout: Option<Duration>) -> Result<(), CallError> {
+    /// Waits until garbage collection has durably removed the versions compacted up to `revision`. Does not wait for
+    /// versions that running reads still need.
+    pub async fn wait_for_gc(
+        &self,
+        revision: i64,
+        timeout: Option<Duration>,
+    ) -> Result<(), NodeError> {
         let core = &self.inner.core;
-        let until = timeout.map(|timeout| core.clock.now() + timeout);
-        core.sweeps.wait_for(revision, until).await
+        let deadline = timeout.map(|timeout| core.clock.now() + timeout);
+        core.gc.wait_for(revision, deadline).await
     }
 
-    /// Makes this member compare its data with the other members' within seconds.
-    pub fn compare_soon(&self) {
+    /// Requests a corruption check, which starts within seconds.
+    pub fn request_corruption_check(&self) {
         let core = &self.inner.core;
-        core.compare_soon(core.reader.view().revision);
+        core.request_corruption_check(core.reader.view().revision);
     }
 
-    /// How far compacted history is removed from the disk.
-    pub fn sweeps(&self) -> &Sweeps {
-        &self.inner.core.sweeps
+    /// The progress of garbage collection.
+    pub fn gc(&self) -> &GcHandle {
+        &self.inner.core.gc
     }
 
     /// Lock-free access to the applied state.
@@ -383,19 +398,19 @@ impl Node {
         &self.inner.core.reader
     }
 
-    /// Notes an answered range, so that the next pages of the same list are read in the same way.
-    pub fn note_page(&self, view: &Arc<View>, request: &RangeRequest, more: bool) {
+    /// Records a served range, so that the following pages of the same list are read the same way.
+    pub fn record_page(&self, view: &Arc<View>, request: &RangeRequest, more: bool) {
         let core = &self.inner.core;
         core.reader
             .record_page(view, request, more, core.clock.now());
     }
 
-    /// Where watchers register.
+    /// The watch hub.
     pub fn hub(&self) -> &Hub {
         &self.inner.core.hub
     }
 
-    /// A response header at a revision.
+    /// Builds a response header for a revision.
     pub fn header(&self, revision: i64) -> ResponseHeader {
         let core = &self.inner.core;
         ResponseHeader {
@@ -406,47 +421,47 @@ impl Node {
         }
     }
 
-    /// The time of the node's clock.
+    /// The current time on the node's monotonic clock.
     pub fn now(&self) -> Duration {
         self.inner.core.clock.now()
     }
 
-    /// The tokens of clients.
+    /// The clients' auth tokens.
     pub fn sessions(&self) -> &Sessions {
         &self.inner.core.sessions
     }
 
-    /// The status of a node.
+    /// The node's status.
     pub fn status(&self) -> NodeStatus {
         self.inner.control.status()
     }
 
-    /// Whether this member only learns: it has no vote, and serves little.
+    /// Returns whether this member is a learner, which does not vote and serves few requests.
     pub fn is_learner(&self) -> bool {
         self.inner.core.is_learner()
     }
 
-    /// Moves leadership to another voter; returns once that one leads.
-    pub async fn move_leader(&self, to: u64) -> Result<(), MoveError> {
+    /// Transfers leadership to another voter, and waits until it is the leader.
+    pub async fn move_leader(&self, to: u64) -> Result<(), TransferLeaderError> {
         self.inner.control.move_leader(to).await
     }
 
-    /// How the leader, whoever it is, sees the cluster now.
-    pub async fn seen_by_leader(&self) -> Result<SeenByLeader, CallError> {
-        self.inner.control.seen_by_leader().await
+    /// Fetches the current leader's view of the cluster.
+    pub async fn leader_view(&self) -> Result<LeaderView, NodeError> {
+        self.inner.control.leader_view().await
     }
 
-    /// Milliseconds since 1970, by this node's clock.
+    /// The node's wall-clock time, in milliseconds since the Unix epoch.
     pub fn wall_ms(&self) -> u64 {
         self.inner.core.clock.wall_ms()
     }
 
-    /// Decides which writes are accepted, and has the sizes that this depends on.
-    pub fn admission(&self) -> &Admission {
-        &self.inner.core.admission
+    /// The gate that admits writes based on the quota and disk space.
+    pub fn write_gate(&self) -> &WriteGate {
+        &self.inner.core.write_gate
     }
 
-    /// The state on disk.
+    /// The storage engine.
     pub fn engine(&self) -> &Arc<dyn StateEngine> {
         &self.inner.core.engine
     }
@@ -456,12 +471,12 @@ impl Node {
         &self.inner.core.metrics
     }
 
-    /// Stops serving for good, because the node can no longer keep its promises.
-    pub fn stop_for(&self, reason: String) {
-        self.inner.core.stop_for(reason);
+    /// Stops serving permanently because of a fatal error.
+    pub fn stop_with_error(&self, reason: String) {
+        self.inner.core.stop_with_error(reason);
     }
 
-    /// Resolves with the reason when the node cannot go on. Then it serves nothing any more.
+    /// Resolves with the reason when the node fails. A failed node serves no requests.
     pub async fn failed(&self) -> String {
         self.inner.core.failure().await
     }
@@ -471,7 +486,8 @@ impl Node {
         self.inner.core.failure_receiver().borrow().clone()
     }
 
-    /// Resolves with the reason when the node fails, or with `None` when it has shut down. It does not hold the node.
+    /// Resolves with the reason when the node fails, or with `None` when it has shut down. Does not keep the node
+    /// alive.
     pub(crate) fn stop_reason(&self) -> impl Future<Output = Option<String>> + use<> {
         let (mut failure, stopped) = (self.inner.core.failure_receiver(), self.stopped());
         async move {
@@ -483,12 +499,12 @@ impl Node {
         }
     }
 
-    /// Resolves when [`Node::shutdown`] has ended.
+    /// Resolves when [`Node::shutdown`] has completed.
     pub(crate) fn stopped(&self) -> impl Future<Output = ()> + use<> {
         self.inner.core.stopped()
     }
 
-    /// Stops consensus, flushes the state to disk and ends the workers. Waiting calls get an error.
+    /// Stops Raft, flushes the state to disk and stops the workers. Pending requests fail.
     pub async fn shutdown(&self) {
         self.inner.control.shutdown().await;
     }

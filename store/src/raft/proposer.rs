@@ -1,20 +1,20 @@
-//! All waiting commands become one raft entry: the costs of consensus are paid once for each batch.
+//! Batches all queued commands into one Raft entry, so that the cost of consensus is paid once per batch.
 //!
-//! There is no timer: a lone command is proposed at once. Under load, commands that queue up while earlier entries are
-//! written to the log go together.
+//! There is no timer: a single command is proposed immediately. Under load, the commands that arrive while the previous
+//! entry is being written form the next batch.
 //!
-//! On the leader, commands that other members received join the batch. Other members send their batch to the leader,
-//! once: whatever happens to it there, it is not sent again. The answers come from this member's own apply worker.
+//! On the leader, commands forwarded by other members join the batch. A follower forwards its batch to the leader
+//! exactly once, and never retries it. Responses come from this member's own apply worker.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_net::shard::{Bulk, Reply, reply};
+use holdfast_net::shard::{Reply, ReplyBatch, reply};
 use holdfast_proto::command::{Batch, Command};
 use holdfast_proto::peer::ForwardRequest;
-use holdfast_proto::peer::forward_reply::Outcome;
+use holdfast_proto::peer::forward_response::Outcome;
 use openraft::errors::ClientWriteError;
 use openraft::raft::ClientWriteResult;
 use openraft::{AsyncRuntime, OptionalSend};
@@ -25,72 +25,73 @@ use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use super::forward::Forwarder;
 use super::types::{Commands, RaftLogId, Types};
 use super::{Core, RaftOf, feature_level};
-use crate::storage::peer_progress::Memory;
-use crate::storage::quota::Accepted;
-use crate::storage::write_gate::Admission;
+use crate::storage::peer_progress::PeerProgressStore;
+use crate::storage::quota::QuotaReservation;
+use crate::storage::write_gate::WriteGate;
 use crate::transport::Transport;
-use crate::types::{CallError, Proposed};
+use crate::types::{NodeError, ProposalResult};
 
-/// Entries on their way into the log. With one, all that comes while it is written and synced shares the next:
-/// larger entries are worth more than a disk that never idles (measured: 19.5 us server CPU a put, 24 us with two).
+/// The maximum number of uncommitted entries. With one, everything that arrives during its write and sync shares the
+/// next entry. Larger entries gain more than pipelining does (measured: 19.5 us of server CPU per put, against 24 us
+/// with two).
 const MAX_IN_FLIGHT: usize = 1;
-/// Entries proposed and not yet applied. If apply stalls, new commands wait here and not in the log: here they are
-/// counted and can be refused.
-const MAX_OPEN: usize = 64;
-/// An entry is closed once it is this large, so that replication and apply go in steps.
+/// The maximum number of entries that are proposed but not applied. If apply stalls, new commands wait in the queue
+/// instead of the log, where they can be counted and rejected.
+const MAX_OPEN_ENTRIES: usize = 64;
+/// An entry is closed at this size, so that replication and apply proceed in bounded steps.
 const MAX_ENTRY_BYTES: usize = 1 << 20;
-/// How many bytes of commands may be queued.
+/// The maximum size of all queued commands.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
-/// This many commands or bytes get an entry of their own at once. Fewer wait until the committed commands are applied:
-/// their callers are about to send more, and an entry costs about as much as ten commands. (Three members, 16 x 8
-/// clients, one after the other: puts of 256 bytes 58.8 us instead of 66.8, updates of 1 KiB 92.1 instead of 103; a
-/// lone client and one member are as before.)
-const ENOUGH: usize = 64;
-const ENOUGH_BYTES: usize = 256 << 10;
-/// How often to look whether there is a leader again.
-const LOOK_FOR_LEADER: Duration = Duration::from_millis(5);
+/// A batch with this many commands or bytes is proposed immediately. A smaller one waits until the committed commands
+/// are applied, because their clients are about to send more, and an entry costs about as much as ten commands.
+/// (Measured with three members and 16 x 8 sequential clients: 58.8 us instead of 66.8 for 256-byte puts, and 92.1
+/// instead of 103 for 1 KiB updates. A single client or a single member is unaffected.)
+const MIN_BATCH_COMMANDS: usize = 64;
+const MIN_BATCH_BYTES: usize = 256 << 10;
+/// How often to check whether a leader has been elected.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The caller that waits for a command's answer.
+/// A request that awaits a command's response.
 pub(crate) struct Waiter {
-    pub(crate) reply: Reply<Proposed>,
+    pub(crate) reply: Reply<ProposalResult>,
     pub(crate) since: Duration,
     pub(crate) deadline: Duration,
 }
 
-/// Commands that wait for their turn.
+/// Commands that have not been proposed yet.
 #[derive(Default)]
-pub(crate) struct Proposals {
+pub(crate) struct ProposalQueue {
     queue: BatchQueue<Queue>,
     in_flight: AtomicUsize,
-    /// Entries and commands that were proposed and have no outcome here yet.
+    /// The number of entries and commands that were proposed and have not completed locally.
     open_entries: AtomicUsize,
     open_commands: AtomicUsize,
-    /// Entries of this member's commands that are committed and not applied here yet.
+    /// The number of entries with local commands that are committed but not yet applied.
     applying: AtomicUsize,
-    /// At the last look, commands were waiting for such entries to be applied.
-    was_held: AtomicBool,
-    /// Apply is stalled: send the waiting commands anyway.
-    is_let_go: AtomicBool,
+    /// Whether commands were waiting for such entries at the last tick.
+    was_deferred: AtomicBool,
+    /// Set when apply is stalled, so that the deferred commands are proposed anyway.
+    is_released: AtomicBool,
     failed: AtomicU64,
 }
 
-/// A command that waits for its turn.
+/// A queued command.
 struct Queued {
     command: Command,
     waiter: Waiter,
-    /// What counts against the quota until the command has its outcome.
-    accepted: Option<Accepted>,
+    /// The quota reservation, held until the command completes.
+    reservation: Option<QuotaReservation>,
 }
 
-/// Commands that another member received.
+/// Commands forwarded by another member.
 struct Forwarded {
-    /// An encoded batch of nothing but commands.
+    /// An encoded batch in which only `commands` is set.
     commands: Bytes,
     count: usize,
     reply: Reply<Outcome>,
 }
 
-/// What goes into one entry.
+/// The contents of one entry.
 #[derive(Default)]
 struct Batched {
     commands: Vec<Queued>,
@@ -104,15 +105,15 @@ struct Queue {
     bytes: usize,
 }
 
-impl Proposals {
-    /// Queues a command; the future resolves with its answer.
+impl ProposalQueue {
+    /// Queues a command. The returned future resolves with its response.
     pub(crate) fn submit(
         &self,
         command: Command,
         now: Duration,
         timeout: Duration,
-        accepted: Option<Accepted>,
-    ) -> Result<oneshot::Receiver<Proposed>, CallError> {
+        reservation: Option<QuotaReservation>,
+    ) -> Result<oneshot::Receiver<ProposalResult>, NodeError> {
         let (reply, response) = reply();
         let bytes = command.encoded_len();
         let queued = Queued {
@@ -122,7 +123,7 @@ impl Proposals {
                 since: now,
                 deadline: now + timeout,
             },
-            accepted,
+            reservation,
         };
         self.push(bytes, |queue| queue.commands.push(queued))
             .inspect_err(|_| self.count_failed())?;
@@ -130,48 +131,50 @@ impl Proposals {
     }
 
     /// Adds `bytes` of commands with `add`, unless the queue is full or closed.
-    fn push(&self, bytes: usize, add: impl FnOnce(&mut Queue)) -> Result<(), CallError> {
+    fn push(&self, bytes: usize, add: impl FnOnce(&mut Queue)) -> Result<(), NodeError> {
         self.queue.push(|queue| {
             let queued = queue.waiting() + self.open_commands.load(Ordering::Relaxed);
             if queued >= MAX_QUEUED || queue.bytes >= MAX_QUEUED_BYTES {
-                return Err(CallError::TooManyRequests);
+                return Err(NodeError::TooManyRequests);
             }
-            let before = queue.amount();
+            let before = queue.backlog();
             queue.bytes += bytes;
             add(queue);
-            // Otherwise the entry in flight wakes the proposer when it is committed.
-            Ok(before != queue.amount() && self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT)
+            // If an entry is in flight, its commit wakes the proposer instead.
+            Ok(before != queue.backlog() && self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT)
         })
     }
 
-    /// Queues a batch that another member received; the future resolves with its outcome. `level` is the cluster's.
+    /// Queues a forwarded batch. The returned future resolves with its outcome. `feature_level` is the cluster's.
     pub(crate) fn submit_forwarded(
         &self,
         request: ForwardRequest,
-        admission: &Admission,
-        level: u32,
+        write_gate: &WriteGate,
+        feature_level: u32,
     ) -> Result<oneshot::Receiver<Outcome>, Outcome> {
         let count = usize::try_from(request.count).unwrap_or(usize::MAX);
-        // Refuse what not all members know: it would stop those that apply it, and no such follower would take it.
-        let understood = Batch::decode(request.commands.clone()).ok();
-        let understood = understood.and_then(|mut batch| {
+        // Reject commands that some members do not support: such a follower would reject the entry, or stop when
+        // applying it.
+        let decoded = Batch::decode(request.commands.clone()).ok();
+        let decoded = decoded.and_then(|mut batch| {
             let commands = std::mem::take(&mut batch.commands);
-            let is_understood = batch == Batch::default()
+            let is_supported = batch == Batch::default()
                 && commands.len() == count
-                && commands.iter().all(|one| {
-                    holdfast_state::types::feature_level::is_supported(one.op.as_ref(), level)
+                && commands.iter().all(|command| {
+                    holdfast_state::types::feature_level::is_supported(
+                        command.op.as_ref(),
+                        feature_level,
+                    )
                 });
-            is_understood.then_some(commands)
+            is_supported.then_some(commands)
         });
-        let Some(commands) = understood else {
-            tracing::warn!(
-                "refused commands from another member, because not all members understand them"
-            );
+        let Some(commands) = decoded else {
+            tracing::warn!("rejected forwarded commands that not all members support");
             return Err(Outcome::TooManyRequests);
         };
-        // The member that received them has looked at its own disk only.
-        let mut ops = commands.iter().filter_map(|one| one.op.as_ref());
-        if !ops.all(|op| admission.has_space_for(op)) {
+        // The forwarding member has checked only its own disk.
+        let mut ops = commands.iter().filter_map(|command| command.op.as_ref());
+        if !ops.all(|op| write_gate.has_space_for(op)) {
             return Err(Outcome::NoSpace);
         }
         let (reply, response) = reply();
@@ -183,7 +186,7 @@ impl Proposals {
         };
         match self.push(bytes, |queue| queue.forwarded.push(forwarded)) {
             Ok(()) => Ok(response),
-            Err(CallError::TooManyRequests) => Err(Outcome::TooManyRequests),
+            Err(NodeError::TooManyRequests) => Err(Outcome::TooManyRequests),
             Err(_) => Err(Outcome::NoLeader),
         }
     }
@@ -193,7 +196,7 @@ impl Proposals {
     }
 
     fn is_empty(&self) -> bool {
-        self.queue.with(|queue| queue.amount() == Amount::Nothing)
+        self.queue.with(|queue| queue.backlog() == Backlog::Empty)
     }
 
     pub(crate) fn count_failed(&self) {
@@ -204,14 +207,14 @@ impl Proposals {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Takes nothing more and answers what waits with the error.
-    pub(crate) fn close(&self, error: &CallError) {
+    /// Closes the queue, and fails the queued commands with `error`.
+    pub(crate) fn close(&self, error: &NodeError) {
         self.queue.close(error);
-        self.refuse(error);
+        self.fail_queued(error);
     }
 
     /// Fails all queued commands. They were not proposed.
-    pub(crate) fn refuse(&self, error: &CallError) {
+    pub(crate) fn fail_queued(&self, error: &NodeError) {
         let queue = self.queue.with(std::mem::take);
         for forwarded in queue.forwarded {
             forwarded.reply.send(Outcome::NoLeader);
@@ -229,107 +232,107 @@ impl Proposals {
             }
             expired
         });
-        self.fail(expired, &CallError::Timeout);
+        self.fail(expired, &NodeError::Timeout);
     }
 
-    fn fail(&self, commands: Vec<Queued>, error: &CallError) {
-        let mut bulk = Bulk::default();
+    fn fail(&self, commands: Vec<Queued>, error: &NodeError) {
+        let mut replies = ReplyBatch::default();
         for queued in commands {
             self.count_failed();
-            let failed = Proposed {
+            let failed = ProposalResult {
                 result: Err(error.clone()),
                 stages: [Duration::ZERO; 3],
             };
-            bulk.add(queued.waiter.reply, failed);
+            replies.add(queued.waiter.reply, failed);
         }
-        bulk.send();
+        replies.send();
     }
 
     /// Waits until a batch may be proposed. Returns `None` when closed.
     async fn next(&self) -> Option<Batched> {
         let take = |queue: &mut Queue| {
-            let is_due = match queue.amount() {
-                Amount::Nothing => false,
-                Amount::Little => {
+            let is_due = match queue.backlog() {
+                Backlog::Empty => false,
+                Backlog::Small => {
                     self.applying.load(Ordering::SeqCst) == 0
-                        || self.is_let_go.swap(false, Ordering::SeqCst)
+                        || self.is_released.swap(false, Ordering::SeqCst)
                 }
-                Amount::Enough => true,
+                Backlog::Large => true,
             };
             let has_capacity = self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT
-                && self.open_entries.load(Ordering::SeqCst) < MAX_OPEN;
+                && self.open_entries.load(Ordering::SeqCst) < MAX_OPEN_ENTRIES;
             (is_due && has_capacity).then(|| queue.take())
         };
         self.queue.next(take).await
     }
 
-    /// An entry is on its way.
-    pub(crate) fn opened(&self, commands: usize) {
+    /// Records that an entry was proposed.
+    pub(crate) fn entry_proposed(&self, commands: usize) {
         self.open_entries.fetch_add(1, Ordering::SeqCst);
         self.open_commands.fetch_add(commands, Ordering::Relaxed);
     }
 
-    /// An entry has its outcome.
-    pub(crate) fn ended(&self, commands: usize) {
+    /// Records that an entry has completed.
+    pub(crate) fn entry_completed(&self, commands: usize) {
         self.open_commands.fetch_sub(commands, Ordering::Relaxed);
-        if self.open_entries.fetch_sub(1, Ordering::SeqCst) >= MAX_OPEN {
+        if self.open_entries.fetch_sub(1, Ordering::SeqCst) >= MAX_OPEN_ENTRIES {
             self.queue.wake();
         }
     }
 
-    /// An entry of this member's commands is committed and about to be applied.
+    /// Records that an entry with local commands is committed and about to be applied.
     pub(crate) fn applying(&self) {
         self.applying.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Such an entry is applied, or nobody waits for it any more.
+    /// Records that such an entry was applied or failed.
     pub(crate) fn applied(&self) {
-        // An empty queue needs no proposer: to wake it would delay this answer. Later commands wake it themselves.
+        // Waking the proposer for an empty queue would only delay this response. Later commands wake it themselves.
         if self.applying.fetch_sub(1, Ordering::SeqCst) == 1 && !self.is_empty() {
             self.queue.wake();
         }
     }
 
-    /// Sends commands that were already held back at the last call: apply is stalled here, but may work on the other
-    /// members.
-    pub(crate) fn look_at_held(&self) {
-        let waits = !self.is_empty();
-        let is_held = waits && self.applying.load(Ordering::SeqCst) > 0;
-        if self.was_held.swap(is_held, Ordering::Relaxed) && is_held {
-            self.is_let_go.store(true, Ordering::SeqCst);
+    /// Releases commands that were already deferred at the previous call. Apply is stalled on this member, but may be
+    /// making progress on the others.
+    pub(crate) fn release_stalled(&self) {
+        let has_queued = !self.is_empty();
+        let is_deferred = has_queued && self.applying.load(Ordering::SeqCst) > 0;
+        if self.was_deferred.swap(is_deferred, Ordering::Relaxed) && is_deferred {
+            self.is_released.store(true, Ordering::SeqCst);
             self.queue.wake();
         }
     }
 
-    /// A batch has left for the log, here or on the leader.
-    pub(crate) fn took_off(&self) {
+    /// Records that a batch was submitted to the local log or forwarded to the leader.
+    pub(crate) fn begin_flight(&self) {
         self.in_flight.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// A batch is committed, or will not be.
-    pub(crate) fn landed(&self) {
+    /// Records that a batch was committed or has failed.
+    pub(crate) fn end_flight(&self) {
         self.in_flight.fetch_sub(1, Ordering::SeqCst);
         self.queue.wake();
     }
 }
 
-/// How much waits.
+/// The size class of the queue.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Amount {
-    Nothing,
-    /// So little that it waits for more commands, if any are about to come.
-    Little,
-    Enough,
+enum Backlog {
+    Empty,
+    /// Small enough to wait for more commands, if any are expected.
+    Small,
+    Large,
 }
 
 impl Queue {
-    fn amount(&self) -> Amount {
+    fn backlog(&self) -> Backlog {
         if self.commands.is_empty() && self.forwarded.is_empty() {
-            Amount::Nothing
-        } else if self.waiting() < ENOUGH && self.bytes < ENOUGH_BYTES {
-            Amount::Little
+            Backlog::Empty
+        } else if self.waiting() < MIN_BATCH_COMMANDS && self.bytes < MIN_BATCH_BYTES {
+            Backlog::Small
         } else {
-            Amount::Enough
+            Backlog::Large
         }
     }
 
@@ -339,15 +342,16 @@ impl Queue {
     }
 
     fn count_bytes(&self) -> usize {
-        let own = self.commands.iter();
-        let own: usize = own.map(|queued| queued.command.encoded_len()).sum();
+        let local = self.commands.iter();
+        let local: usize = local.map(|queued| queued.command.encoded_len()).sum();
         let forwarded = self.forwarded.iter();
-        own + forwarded
-            .map(|forwarded| forwarded.commands.len())
-            .sum::<usize>()
+        local
+            + forwarded
+                .map(|forwarded| forwarded.commands.len())
+                .sum::<usize>()
     }
 
-    /// Takes what fits into one entry, from both queues.
+    /// Takes as much as fits into one entry, from both queues.
     fn take(&mut self) -> Batched {
         if self.bytes <= MAX_ENTRY_BYTES {
             self.bytes = 0;
@@ -356,15 +360,15 @@ impl Queue {
                 forwarded: std::mem::take(&mut self.forwarded),
             };
         }
-        // Forwarded batches go first: each may be as large as an entry. But half of the entry is for this member's own
-        // commands, or an endless stream of forwarded ones would keep them waiting for ever.
+        // Forwarded batches go first, and each may be as large as an entry. Half of the entry is reserved for local
+        // commands, which a steady stream of forwarded ones would otherwise starve.
         let forwarded = self.forwarded.iter().map(|batch| batch.commands.len());
         let (forwarded, taken) = count_within(forwarded, MAX_ENTRY_BYTES / 2);
-        let own = self.commands.iter();
-        let own = own.map(|queued| queued.command.encoded_len());
-        let room = (MAX_ENTRY_BYTES / 2).max(MAX_ENTRY_BYTES.saturating_sub(taken));
-        let (commands, own) = count_within(own, room);
-        let bytes = taken + own;
+        let local = self.commands.iter();
+        let local = local.map(|queued| queued.command.encoded_len());
+        let budget = (MAX_ENTRY_BYTES / 2).max(MAX_ENTRY_BYTES.saturating_sub(taken));
+        let (commands, local) = count_within(local, budget);
+        let bytes = taken + local;
         let (rest, rest_forwarded) = (
             self.commands.split_off(commands),
             self.forwarded.split_off(forwarded),
@@ -377,12 +381,12 @@ impl Queue {
     }
 }
 
-/// How many of these lengths, laid end to end, begin within the room, and their sum.
-fn count_within(lengths: impl Iterator<Item = usize>, room: usize) -> (usize, usize) {
+/// Returns how many of the consecutive items start within the budget, and their total length.
+fn count_within(lengths: impl Iterator<Item = usize>, budget: usize) -> (usize, usize) {
     let mut sum = 0;
     let count = lengths
         .take_while(|length| {
-            let begins = sum < room;
+            let begins = sum < budget;
             sum += if begins { *length } else { 0 };
             begins
         })
@@ -390,42 +394,46 @@ fn count_within(lengths: impl Iterator<Item = usize>, room: usize) -> (usize, us
     (count, sum)
 }
 
-/// Where a batch goes.
+/// The destination of a batch.
 enum Route {
-    Here,
-    To(u64),
-    Nowhere,
+    Local,
+    Forward(u64),
+    NoLeader,
 }
 
-/// Finds out where the next batch goes. If there is no leader, waits for one, but not for ever.
-async fn route<R: AsyncRuntime>(core: &Core, patience: Duration) -> Route {
-    let until = core.clock.now() + patience;
+/// Returns the destination of the next batch. If there is no leader, waits up to `leader_timeout` for one.
+async fn route<R: AsyncRuntime>(core: &Core, leader_timeout: Duration) -> Route {
+    let until = core.clock.now() + leader_timeout;
     loop {
         match core.leader() {
-            Some(leader) if leader == core.member_id => return Route::Here,
-            Some(leader) => return Route::To(leader),
-            None if core.clock.now() >= until => return Route::Nowhere,
-            None => R::sleep(LOOK_FOR_LEADER).await,
+            Some(leader) if leader == core.member_id => return Route::Local,
+            Some(leader) => return Route::Forward(leader),
+            None if core.clock.now() >= until => return Route::NoLeader,
+            None => R::sleep(LEADER_POLL_INTERVAL).await,
         }
     }
 }
 
-/// Proposes batch after batch until the node stops.
+/// Proposes batches until the node stops.
 pub(super) async fn run<R: AsyncRuntime>(
     raft: RaftOf<R>,
     core: Arc<Core>,
     transport: Arc<dyn Transport>,
-    memory: Arc<Memory>,
-    patience: Duration,
+    peer_progress: Arc<PeerProgressStore>,
+    leader_timeout: Duration,
 ) {
     let mut sequence = 1;
     let mut forwarder = Forwarder::new(core.clone(), transport);
-    let mut is_lost = false;
+    let mut is_leaderless = false;
     while let Some(batched) = core.proposals.next().await {
-        // Once a batch has waited in vain for a leader, the next ones wait only briefly.
-        let patience = if is_lost { LOOK_FOR_LEADER } else { patience };
-        let route = route::<R>(&core, patience).await;
-        is_lost = matches!(route, Route::Nowhere);
+        // Once a batch has timed out waiting for a leader, the following ones fail fast.
+        let leader_timeout = if is_leaderless {
+            LEADER_POLL_INTERVAL
+        } else {
+            leader_timeout
+        };
+        let route = route::<R>(&core, leader_timeout).await;
+        is_leaderless = matches!(route, Route::NoLeader);
         let first = sequence;
         let count = batched.commands.len();
         let mut batch = Batch {
@@ -433,20 +441,21 @@ pub(super) async fn run<R: AsyncRuntime>(
             ..Batch::default()
         };
         let mut waiters = Vec::with_capacity(count);
-        let mut accepted = Vec::with_capacity(count);
+        let mut reservations = Vec::with_capacity(count);
         for mut queued in batched.commands {
             queued.command.sequence = sequence;
             sequence += 1;
             batch.commands.push(queued.command);
             waiters.push(queued.waiter);
-            accepted.extend(queued.accepted);
+            reservations.extend(queued.reservation);
         }
         if count > 0 {
-            core.expect(first, waiters, accepted);
+            core.register_pending(first, waiters, reservations);
         }
-        // Batches that others sent here while this member led are not sent on: their callers would wait twice.
+        // Batches that were forwarded while this member was the leader are not forwarded again, because their clients
+        // would wait twice.
         let forwarded = match route {
-            Route::Here => batched.forwarded,
+            Route::Local => batched.forwarded,
             _ => {
                 for forwarded in batched.forwarded {
                     forwarded.reply.send(Outcome::NoLeader);
@@ -455,18 +464,18 @@ pub(super) async fn run<R: AsyncRuntime>(
             }
         };
         match route {
-            Route::Here if count + forwarded.len() > 0 => {
+            Route::Local if count + forwarded.len() > 0 => {
                 batch.format = holdfast_state::BATCH_FORMAT;
-                batch.feature_level = feature_level::next::<R>(&raft, &core, &memory);
+                batch.feature_level = feature_level::next::<R>(&raft, &core, &peer_progress);
                 batch.leader_time_ms = core.clock.wall_ms();
                 let mut encoded = batch.encode_to_vec();
                 // In protobuf, appending one message to another joins their repeated fields.
                 for forwarded in &forwarded {
                     encoded.extend_from_slice(&forwarded.commands);
                 }
-                core.proposals.took_off();
+                core.proposals.begin_flight();
                 if count == 0 {
-                    core.proposals.opened(0);
+                    core.proposals.entry_proposed(0);
                 }
                 let responder = Responder {
                     core: core.clone(),
@@ -477,49 +486,49 @@ pub(super) async fn run<R: AsyncRuntime>(
                 };
                 let encoded = Commands(encoded.into());
                 if let Err(error) = raft.client_write_ff(encoded, Some(responder)).await {
-                    core.stop_for(format!("consensus ended: {error}"));
+                    core.stop_with_error(format!("raft stopped: {error}"));
                     return;
                 }
             }
-            Route::To(leader) if count > 0 => {
-                core.proposals.took_off();
+            Route::Forward(leader) if count > 0 => {
+                core.proposals.begin_flight();
                 let commands = batch.encode_to_vec().into();
                 forwarder.send::<R>(leader, first, commands, count as u64);
             }
-            Route::Nowhere if count > 0 => core.fail(first, &CallError::NoLeader),
+            Route::NoLeader if count > 0 => core.fail(first, &NodeError::NoLeader),
             _ => {}
         }
     }
 }
 
-/// Hears from openraft about one entry. The answers themselves come from apply.
-pub struct Responder<T> {
+/// Receives openraft's notifications for one entry. The responses themselves come from the apply worker.
+pub(crate) struct Responder<T> {
     core: Arc<Core>,
-    /// The number of this member's first command in the entry, if it has any.
+    /// The sequence number of the first local command in the entry, if any.
     first: Option<u64>,
-    /// Tells the members that forwarded the other commands.
+    /// Notifies the members that forwarded the other commands.
     forwarded: Vec<Reply<Outcome>>,
     in_flight: bool,
-    /// Gets the error out of openraft's result; none if the entry was applied.
-    error: fn(&T) -> Option<CallError>,
+    /// Extracts the error from openraft's result, or returns `None` if the entry was applied.
+    error: fn(&T) -> Option<NodeError>,
 }
 
 impl<T> Responder<T> {
-    fn landed(&mut self, outcome: Outcome) {
+    fn end_flight(&mut self, outcome: Outcome) {
         for reply in self.forwarded.drain(..) {
             reply.send(outcome);
         }
         if std::mem::take(&mut self.in_flight) {
-            self.core.proposals.landed();
+            self.core.proposals.end_flight();
         }
     }
 }
 
 impl<T> Drop for Responder<T> {
     fn drop(&mut self) {
-        self.landed(Outcome::Unknown);
+        self.end_flight(Outcome::Unknown);
         if self.first.is_none() {
-            self.core.proposals.ended(0);
+            self.core.proposals.entry_completed(0);
         }
     }
 }
@@ -531,14 +540,14 @@ impl<R: AsyncRuntime, T: OptionalSend + 'static> openraft::raft::responder::Resp
         if let Some(first) = self.first {
             self.core.committed(first);
         }
-        self.landed(Outcome::Committed);
+        self.end_flight(Outcome::Committed);
     }
 
     fn on_complete(mut self, result: T) {
         let error = (self.error)(&result);
-        self.landed(match &error {
+        self.end_flight(match &error {
             None => Outcome::Committed,
-            Some(CallError::NoLeader) => Outcome::NoLeader,
+            Some(NodeError::NoLeader) => Outcome::NoLeader,
             Some(_) => Outcome::Unknown,
         });
         if let (Some(first), Some(error)) = (self.first, error) {
@@ -547,12 +556,12 @@ impl<R: AsyncRuntime, T: OptionalSend + 'static> openraft::raft::responder::Resp
     }
 }
 
-fn error_of<R: AsyncRuntime>(result: &ClientWriteResult<Types<R>>) -> Option<CallError> {
+fn error_of<R: AsyncRuntime>(result: &ClientWriteResult<Types<R>>) -> Option<NodeError> {
     match result {
         Ok(_) => None,
-        Err(ClientWriteError::ForwardToLeader(_)) => Some(CallError::NoLeader),
-        // The entry may have been committed through another leader: unknown, and never retried.
-        Err(_) => Some(CallError::LeaderChanged),
+        Err(ClientWriteError::ForwardToLeader(_)) => Some(NodeError::NoLeader),
+        // Another leader may have committed the entry. The outcome is unknown, so it is never retried.
+        Err(_) => Some(NodeError::LeaderChanged),
     }
 }
 
@@ -564,51 +573,51 @@ mod tests {
     use holdfast_state::{CommandResult, RequestError};
 
     use super::*;
-    use crate::raft::bare;
-    use crate::raft::node::Call;
+    use crate::raft::node::RequestContext;
+    use crate::raft::test_node;
     use crate::storage::quota::Quota;
 
     #[test]
-    fn a_write_counts_against_the_quota_until_its_outcome_even_if_its_caller_left() {
-        let (node, core) = bare::node(Admission {
+    fn a_cancelled_write_counts_against_the_quota_until_it_completes() {
+        let (node, core) = test_node::node(WriteGate {
             quota: Quota::new(10_000),
-            ..Admission::default()
+            ..WriteGate::default()
         });
         let fits = |charge| {
-            core.admission.quota.look(&*core.engine);
-            core.admission.quota.accept(charge).is_some()
+            core.write_gate.quota.refresh(&*core.engine);
+            core.write_gate.quota.reserve(charge).is_some()
         };
         assert!(fits(5_000));
         let put = Op::Put(PutRequest {
             value: vec![0; 6_000].into(),
             ..PutRequest::default()
         });
-        let call = Call::new(Duration::ZERO);
-        // Polled once, then dropped: its caller is gone.
-        assert!(node.propose(&call, put).now_or_never().is_none());
-        assert!(!fits(5_000), "it waits for its turn");
+        let ctx = RequestContext::new(Duration::ZERO);
+        // Poll once and drop the future, as a cancelled request does.
+        assert!(node.propose(&ctx, put).now_or_never().is_none());
+        assert!(!fits(5_000), "it is queued");
         let queued = core.proposals.next().now_or_never().flatten().unwrap();
-        let (mut waiters, mut accepted) = (Vec::new(), Vec::new());
+        let (mut waiters, mut reservations) = (Vec::new(), Vec::new());
         for queued in queued.commands {
             waiters.push(queued.waiter);
-            accepted.extend(queued.accepted);
+            reservations.extend(queued.reservation);
         }
-        core.expect(1, waiters, accepted);
+        core.register_pending(1, waiters, reservations);
         core.expire();
-        assert!(!fits(5_000), "it is in the log, and nobody waits for it");
-        core.answer(vec![CommandResult {
+        assert!(!fits(5_000), "it is in the log, and has no waiter");
+        core.respond(vec![CommandResult {
             member: 1,
             boot: 1,
             sequence: 1,
             result: Err(RequestError::KeyNotFound),
         }]);
-        assert!(fits(5_000), "it has its outcome");
+        assert!(fits(5_000), "it has completed");
     }
 
     #[test]
     fn large_batches_from_other_members_do_not_delay_own_commands() {
         let mut queue = Queue::default();
-        let mut own = 0;
+        let mut local = 0;
         for _ in 0..10 {
             for _ in 0..2 {
                 queue.forwarded.push(Forwarded {
@@ -630,28 +639,28 @@ mod tests {
                     since: Duration::ZERO,
                     deadline: Duration::MAX,
                 },
-                accepted: None,
+                reservation: None,
             });
             queue.bytes = queue.count_bytes();
             let taken = queue.take();
-            assert_eq!(taken.forwarded.len(), 1, "others have their turn");
-            own += taken.commands.len();
+            assert_eq!(taken.forwarded.len(), 1, "forwarded batches make progress");
+            local += taken.commands.len();
             assert_eq!(queue.bytes, queue.count_bytes());
         }
-        assert_eq!(own, 10, "none waits while others always have more");
+        assert_eq!(local, 10, "local commands are not starved");
     }
 
     #[test]
     fn a_small_batch_waits_until_the_committed_commands_are_applied() {
-        let (node, core) = bare::node(Admission {
+        let (node, core) = test_node::node(WriteGate {
             quota: Quota::new(1 << 30),
-            ..Admission::default()
+            ..WriteGate::default()
         });
-        let call = Call::new(Duration::ZERO);
+        let ctx = RequestContext::new(Duration::ZERO);
         let mut callers = Vec::new();
         let mut propose = |count: usize| {
             for _ in 0..count {
-                let mut caller = Box::pin(node.propose(&call, Op::Put(PutRequest::default())));
+                let mut caller = Box::pin(node.propose(&ctx, Op::Put(PutRequest::default())));
                 assert!(caller.as_mut().now_or_never().is_none());
                 callers.push(caller);
             }
@@ -659,10 +668,10 @@ mod tests {
         let next = || core.proposals.next().now_or_never().flatten();
         let expect = |first, batched: Batched| {
             let waiters = batched.commands.into_iter().map(|queued| queued.waiter);
-            core.expect(first, waiters.collect(), Vec::new());
+            core.register_pending(first, waiters.collect(), Vec::new());
         };
-        let answer = |sequence| {
-            core.answer(vec![CommandResult {
+        let respond = |sequence| {
+            core.respond(vec![CommandResult {
                 member: 1,
                 boot: 1,
                 sequence,
@@ -671,28 +680,34 @@ mod tests {
         };
 
         propose(1);
-        expect(1, next().expect("nothing is ahead of a lone command"));
+        expect(1, next().expect("a single command is proposed immediately"));
         propose(1);
-        expect(2, next().expect("nobody knows when that one is committed"));
+        expect(2, next().expect("the previous entry is not committed yet"));
         core.committed(1);
         propose(1);
-        assert!(next().is_none(), "its answer is about to come");
-        answer(1);
+        assert!(
+            next().is_none(),
+            "the committed entry is about to be applied"
+        );
+        respond(1);
         expect(3, next().expect("it is applied"));
         core.committed(2);
         core.committed(2);
-        propose(ENOUGH - 1);
+        propose(MIN_BATCH_COMMANDS - 1);
         assert!(next().is_none());
         propose(1);
-        assert_eq!(next().map(|batched| batched.commands.len()), Some(ENOUGH));
+        assert_eq!(
+            next().map(|batched| batched.commands.len()),
+            Some(MIN_BATCH_COMMANDS)
+        );
         propose(1);
-        core.proposals.look_at_held();
+        core.proposals.release_stalled();
         assert!(next().is_none());
-        core.proposals.look_at_held();
-        assert!(next().is_some(), "apply stands still");
+        core.proposals.release_stalled();
+        assert!(next().is_some(), "apply is stalled");
         propose(1);
         assert!(next().is_none());
-        core.fail(2, &CallError::LeaderChanged);
-        assert!(next().is_some(), "nobody waits for it any more");
+        core.fail(2, &NodeError::LeaderChanged);
+        assert!(next().is_some(), "the committed entry has failed");
     }
 }

@@ -1,13 +1,13 @@
-//! Finds read points: a read point is the entry that a linearizable read must see. Waiting reads share one confirmation
-//! round, and those that come meanwhile share the next. No clock is involved, and no later read uses a round's result.
+//! Linearizable reads with Raft's ReadIndex protocol. Queued reads share one leadership confirmation, and reads that
+//! arrive meanwhile share the next. No clock is involved, and a later read never reuses a round's result.
 //!
-//! A member that does not lead asks the leader for the point, and serves the read itself.
+//! A follower requests the read index from the leader, and serves the read itself.
 
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use holdfast_net::shard::{Bulk, Reply, reply};
+use holdfast_net::shard::{Reply, ReplyBatch, reply};
 use holdfast_proto::peer::ReadIndexRequest;
 use holdfast_state::mutant;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -15,19 +15,19 @@ use openraft::{AsyncRuntime, ReadPolicy};
 
 use super::batch_queue::{BatchQueue, MAX_QUEUED};
 use super::{Core, RaftOf};
-use crate::transport::{LinkError, Transport};
-use crate::types::CallError;
+use crate::transport::{PeerError, Transport};
+use crate::types::NodeError;
 
-type Outcome = Result<(), CallError>;
+type Outcome = Result<(), NodeError>;
 
-/// Reads that wait for a read point.
+/// Reads that await a read index.
 #[derive(Default)]
-pub(crate) struct Reads(BatchQueue<State>);
+pub(crate) struct ReadQueue(BatchQueue<State>);
 
 #[derive(Default)]
 struct State {
     waiting: Vec<Waiter>,
-    /// The round under way; held here so that [`Reads::expire`] reaches it.
+    /// The reads of the current round, stored here so that [`ReadQueue::expire`] can reach them.
     round: Vec<Waiter>,
 }
 
@@ -36,42 +36,42 @@ struct Waiter {
     deadline: Duration,
 }
 
-impl Reads {
-    /// Joins the next round, unless too many wait already.
+impl ReadQueue {
+    /// Queues a read for the next round, unless the queue is full.
     pub(crate) fn submit(
         &self,
         now: Duration,
         timeout: Duration,
-    ) -> Result<impl Future<Output = Outcome> + use<>, CallError> {
+    ) -> Result<impl Future<Output = Outcome> + use<>, NodeError> {
         let (reply, response) = reply();
         let deadline = now + timeout;
         self.0.push(|state| {
             if state.waiting.len() + state.round.len() >= MAX_QUEUED {
-                return Err(CallError::TooManyRequests);
+                return Err(NodeError::TooManyRequests);
             }
             state.waiting.push(Waiter { reply, deadline });
             Ok(true)
         })?;
-        Ok(async { response.await.unwrap_or(Err(CallError::Stopped)) })
+        Ok(async { response.await.unwrap_or(Err(NodeError::Stopped)) })
     }
 
-    pub(crate) fn close(&self, error: &CallError) {
+    pub(crate) fn close(&self, error: &NodeError) {
         self.0.close(error);
         self.fail_until(Duration::MAX, error);
     }
 
     pub(crate) fn expire(&self, now: Duration) {
-        self.fail_until(now, &CallError::Timeout);
+        self.fail_until(now, &NodeError::Timeout);
     }
 
     /// Fails the reads whose deadline is `until` or earlier.
-    fn fail_until(&self, until: Duration, error: &CallError) {
+    fn fail_until(&self, until: Duration, error: &NodeError) {
         let is_due = |waiter: &mut Waiter| waiter.deadline <= until;
         let due = self.0.with(|State { waiting, round }| {
             let waiting = waiting.extract_if(.., is_due);
             waiting.chain(round.extract_if(.., is_due)).collect()
         });
-        answer(due, &Err(error.clone()));
+        respond(due, &Err(error.clone()));
     }
 
     /// Starts a round once a read is queued. Returns false when closed.
@@ -83,42 +83,42 @@ impl Reads {
         self.0.next(begin).await.is_some()
     }
 
-    /// Whether all reads of the current round have failed.
+    /// Returns whether all reads of the current round have failed.
     fn is_round_over(&self) -> bool {
         self.0.with(|state| state.round.is_empty())
     }
 
     fn end(&self, outcome: &Outcome) {
-        answer(
+        respond(
             self.0.with(|state| std::mem::take(&mut state.round)),
             outcome,
         );
     }
 }
 
-fn answer(waiters: Vec<Waiter>, outcome: &Outcome) {
-    let mut bulk = Bulk::default();
+fn respond(waiters: Vec<Waiter>, outcome: &Outcome) {
+    let mut replies = ReplyBatch::default();
     for waiter in waiters {
-        bulk.add(waiter.reply, outcome.clone());
+        replies.add(waiter.reply, outcome.clone());
     }
-    bulk.send();
+    replies.send();
 }
 
-/// The longest pause between two tries of one round, while the leader changes.
-const PAUSE: Duration = Duration::from_millis(10);
+/// The maximum delay before a round is retried during a leader change.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How long the leader may take to answer, before it is asked anew.
-const ANSWER: Duration = Duration::from_secs(1);
+/// How long a follower waits for the leader's response before it retries.
+const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Confirms round after round until the node stops. Gives a round up once it has had no leader for `patience`.
+/// Runs rounds until the node stops. A round fails if it gets no read index within `leader_timeout`.
 pub(super) async fn run<R: AsyncRuntime>(
     raft: RaftOf<R>,
     core: Arc<Core>,
     transport: Arc<dyn Transport>,
-    patience: Duration,
+    leader_timeout: Duration,
 ) {
     while core.reads.begin().await {
-        let outcome = confirm(&raft, &core, &*transport, patience).await;
+        let outcome = confirm(&raft, &core, &*transport, leader_timeout).await;
         core.reads.end(&outcome);
     }
 }
@@ -127,29 +127,29 @@ async fn confirm<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Core,
     transport: &dyn Transport,
-    patience: Duration,
+    leader_timeout: Duration,
 ) -> Outcome {
-    let until = core.clock.now() + patience;
-    // Each try asks anew: a point is never carried over from one leader, or one try, to the next.
+    let until = core.clock.now() + leader_timeout;
+    // Each attempt requests a new read index. One is never reused across leaders or attempts.
     let index = loop {
-        let error = match point::<R>(raft, core, transport).await {
+        let error = match read_index::<R>(raft, core, transport).await {
             Ok(index) => break index,
-            Err(CallError::Stopped) => return Err(CallError::Stopped),
+            Err(NodeError::Stopped) => return Err(NodeError::Stopped),
             Err(error) => error,
         };
         if core.clock.now() >= until || core.reads.is_round_over() {
             return Err(error);
         }
-        // A new leader is asked at once.
-        let known = core.leader();
-        let another = std::future::poll_fn(|context| {
+        // Retry immediately if the leader changes.
+        let last_leader = core.leader();
+        let leader_changed = std::future::poll_fn(|context| {
             core.leader_waker.register(context.waker());
-            match core.leader() == known {
+            match core.leader() == last_leader {
                 true => Poll::Pending,
                 false => Poll::Ready(()),
             }
         });
-        let _ = R::timeout(PAUSE, another).await;
+        let _ = R::timeout(MAX_RETRY_DELAY, leader_changed).await;
     };
     let index = if mutant::is_on("read-before-apply") {
         0
@@ -158,8 +158,8 @@ async fn confirm<R: AsyncRuntime>(
     };
     std::future::poll_fn(|context| {
         core.applied_waker.register(context.waker());
-        // If the leader that named the point is gone, that entry may never come. So the round also ends when nobody
-        // waits for it any more: it must not hold up the next one.
+        // If the leader that returned the index is gone, that entry may never be applied. So the round also ends when
+        // it has no waiters left, to avoid blocking the next one.
         if core.applied_index() >= index || core.reads.is_round_over() {
             Poll::Ready(())
         } else {
@@ -170,38 +170,38 @@ async fn confirm<R: AsyncRuntime>(
     Ok(())
 }
 
-/// The entry that a read of this moment must see.
-async fn point<R: AsyncRuntime>(
+/// Returns the index that a read starting now must observe.
+async fn read_index<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Core,
     transport: &dyn Transport,
-) -> Result<u64, CallError> {
-    let leader = core.leader().ok_or(CallError::NoLeader)?;
-    let is_here = leader == core.member_id;
-    if mutant::is_on(if is_here {
+) -> Result<u64, NodeError> {
+    let leader = core.leader().ok_or(NodeError::NoLeader)?;
+    let is_leader = leader == core.member_id;
+    if mutant::is_on(if is_leader {
         "read-unconfirmed"
     } else {
         "read-locally"
     }) {
         return Ok(core.applied_index());
     }
-    if !is_here {
-        let asked = transport.control(leader).read_index(ReadIndexRequest {});
-        return match R::timeout(ANSWER, asked).await {
-            Ok(Ok(reply)) => Ok(reply.index),
-            Ok(Err(LinkError::NotConnected(_))) => Err(CallError::NoLeader),
-            Ok(Err(_)) => Err(CallError::LeaderChanged),
-            Err(_) => Err(CallError::Timeout),
+    if !is_leader {
+        let rpc = transport.control(leader).read_index(ReadIndexRequest {});
+        return match R::timeout(RPC_TIMEOUT, rpc).await {
+            Ok(Ok(response)) => Ok(response.index),
+            Ok(Err(PeerError::NotConnected(_))) => Err(NodeError::NoLeader),
+            Ok(Err(_)) => Err(NodeError::LeaderChanged),
+            Err(_) => Err(NodeError::Timeout),
         };
     }
-    let point = raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-    match point {
-        Ok(point) => Ok(point.read_log_id().index()),
+    let linearizer = raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
+    match linearizer {
+        Ok(linearizer) => Ok(linearizer.read_log_id().index()),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
-            Err(CallError::NoLeader)
+            Err(NodeError::NoLeader)
         }
-        Err(RaftError::APIError(_)) => Err(CallError::Timeout),
-        Err(RaftError::Fatal(_)) => Err(CallError::Stopped),
+        Err(RaftError::APIError(_)) => Err(NodeError::Timeout),
+        Err(RaftError::Fatal(_)) => Err(NodeError::Stopped),
     }
 }
 
@@ -212,16 +212,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn over_the_limit_reads_are_refused_until_others_have_their_answer() {
-        let reads = Reads::default();
+    fn reads_are_rejected_while_the_queue_is_full() {
+        let reads = ReadQueue::default();
         let submit = || reads.submit(Duration::ZERO, Duration::MAX);
         for _ in 0..MAX_QUEUED {
             assert!(submit().is_ok());
         }
-        assert_eq!(submit().err(), Some(CallError::TooManyRequests));
+        assert_eq!(submit().err(), Some(NodeError::TooManyRequests));
         assert_eq!(reads.begin().now_or_never(), Some(true));
         let error = submit().err();
-        assert_eq!(error, Some(CallError::TooManyRequests), "they still wait");
+        assert_eq!(
+            error,
+            Some(NodeError::TooManyRequests),
+            "the current round counts too"
+        );
         reads.end(&Ok(()));
         assert!(submit().is_ok());
     }

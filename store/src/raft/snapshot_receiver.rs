@@ -1,11 +1,11 @@
-//! Receives the state of another member: it is stored aside, verified, and put in force only as a whole.
+//! Receives a snapshot from the leader. It is staged, verified, and installed atomically.
 
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
-use holdfast_proto::peer::snapshot_reply::{Have, Result as Answered};
 use holdfast_proto::peer::snapshot_request::Part;
-use holdfast_proto::peer::{SnapshotReply, SnapshotRequest};
+use holdfast_proto::peer::snapshot_response::{Result as SnapshotResult, ResumePosition};
+use holdfast_proto::peer::{SnapshotRequest, SnapshotResponse};
 use holdfast_state::engine::checkpoint::Manifest;
 use holdfast_state::snapshot::{ReceiveError, Receiver};
 use holdfast_state::{LogId, TermHistory};
@@ -16,15 +16,15 @@ use tokio::sync::mpsc;
 
 use super::state_machine::received;
 use super::{Core, RaftOf, divergence, wire};
-use crate::transport::{LinkError, Requests};
+use crate::transport::{PeerError, RequestStream};
 use crate::types::error_chain;
 
-/// What has arrived of a snapshot whose connection broke.
+/// A partially received snapshot whose connection broke.
 #[derive(Clone, Default)]
-pub(super) struct Incoming(Arc<Mutex<Option<Receiver>>>);
+pub(super) struct PartialSnapshot(Arc<Mutex<Option<Receiver>>>);
 
-impl Incoming {
-    /// Keeps what arrived, so that the sender can resume there, unless another stream is further by now.
+impl PartialSnapshot {
+    /// Stores the receiver so that the sender can resume, unless another stream has progressed further.
     fn keep(&self, receiver: Receiver) {
         let mut kept = self.0.lock();
         let at = |receiver: &Receiver| (receiver.position().file, receiver.position().offset);
@@ -36,132 +36,139 @@ impl Incoming {
     }
 }
 
-/// Receives a snapshot on one connection. Answers first how much of it is here already, and last that it is in force.
-pub(super) async fn take<R: AsyncRuntime>(
+/// Receives a snapshot on one stream. The first response is the resume position, and the last confirms the
+/// installation.
+pub(super) async fn receive<R: AsyncRuntime>(
     raft: RaftOf<R>,
     core: Arc<Core>,
-    incoming: Incoming,
-    mut requests: Requests<SnapshotRequest>,
-    replies: mpsc::UnboundedSender<Result<SnapshotReply, LinkError>>,
+    partial_snapshot: PartialSnapshot,
+    mut requests: RequestStream<SnapshotRequest>,
+    responses: mpsc::UnboundedSender<Result<SnapshotResponse, PeerError>>,
 ) {
-    let taken = take_all::<R>(&raft, &core, &incoming, &mut requests, &replies).await;
-    if let Err(error) = taken {
-        tracing::warn!(%error, "cannot install a snapshot; this member keeps the data that it has");
-        // Nobody listens if the connection broke.
-        let _ = replies.send(Err(error));
+    let result =
+        receive_and_install::<R>(&raft, &core, &partial_snapshot, &mut requests, &responses).await;
+    if let Err(error) = result {
+        tracing::warn!(%error, "failed to install a snapshot; the local data is unchanged");
+        // The send fails if the connection broke.
+        let _ = responses.send(Err(error));
     }
 }
 
-fn refused(error: &ReceiveError) -> LinkError {
-    LinkError::Refused(error_chain(error))
+fn rejected(error: &ReceiveError) -> PeerError {
+    PeerError::Rejected(error_chain(error))
 }
 
-fn reply(result: Answered) -> Result<SnapshotReply, LinkError> {
-    Ok(SnapshotReply {
+fn respond_with(result: SnapshotResult) -> Result<SnapshotResponse, PeerError> {
+    Ok(SnapshotResponse {
         result: Some(result),
     })
 }
 
-async fn take_all<R: AsyncRuntime>(
+async fn receive_and_install<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     core: &Arc<Core>,
-    incoming: &Incoming,
-    requests: &mut Requests<SnapshotRequest>,
-    replies: &mpsc::UnboundedSender<Result<SnapshotReply, LinkError>>,
-) -> Result<(), LinkError> {
-    let left = || LinkError::Broken("the sender of a snapshot is gone".to_owned());
+    partial_snapshot: &PartialSnapshot,
+    requests: &mut RequestStream<SnapshotRequest>,
+    responses: &mpsc::UnboundedSender<Result<SnapshotResponse, PeerError>>,
+) -> Result<(), PeerError> {
+    let disconnected = || PeerError::Interrupted("the snapshot sender disconnected".to_owned());
     let Some(Part::Begin(begin)) = requests.next().await.and_then(|request| request.part) else {
-        return Err(LinkError::Refused(
+        return Err(PeerError::Rejected(
             "the first part of a snapshot is missing".to_owned(),
         ));
     };
-    let here = wire::Here {
+    let recipient = wire::Recipient {
         member: core.member_id,
         term: raft.metrics().borrow_watched().current_term,
-        newest_level: core.newest_level,
+        max_feature_level: core.max_feature_level,
     };
-    let vote =
-        wire::asked(begin.vote, here).map_err(|error| LinkError::Refused(error.to_string()))?;
-    let manifest = Manifest::decode(&begin.manifest).map_err(|error| refused(&error))?;
-    let firsts = begin.terms.iter().map(|first| LogId {
+    let vote = wire::validate_request_vote(begin.vote, recipient)
+        .map_err(|error| PeerError::Rejected(error.to_string()))?;
+    let manifest = Manifest::decode(&begin.manifest).map_err(|error| rejected(&error))?;
+    let first_entries = begin.terms.iter().map(|first| LogId {
         term: first.term,
         index: first.index,
     });
-    let terms = TermHistory::from_first_entries(firsts.collect())
-        .ok_or_else(|| LinkError::Refused("the terms of a snapshot make no sense".to_owned()))?;
-    if divergence::contradicts_state(&core.reader.view(), manifest.meta.applied, &terms) {
-        core.contradicted();
-        return Err(LinkError::Refused(
+    let terms = TermHistory::from_first_entries(first_entries.collect())
+        .ok_or_else(|| PeerError::Rejected("the snapshot's term history is invalid".to_owned()))?;
+    if divergence::snapshot_diverges(&core.reader.view(), manifest.meta.applied, &terms) {
+        core.report_divergence();
+        return Err(PeerError::Rejected(
             "this member has applied an entry that is not in the snapshot".to_owned(),
         ));
     }
-    let resumed = incoming.0.lock().take();
+    let resumed = partial_snapshot.0.lock().take();
     let mut receiver = match resumed.filter(|receiver| *receiver.manifest() == manifest) {
         Some(receiver) => receiver,
         None => {
             tracing::info!(
                 bytes = manifest.size(),
                 applied_index = manifest.meta.applied.index,
-                "this member is far behind: receiving the leader's state"
+                "receiving a snapshot from the leader"
             );
             let core = core.clone();
             blocking::<R, _>(move || core.databases.receive(manifest)).await??
         }
     };
-    let have = receiver.position();
-    let _ = replies.send(reply(Answered::Have(Have {
-        file: u32::try_from(have.file).unwrap_or(u32::MAX),
-        offset: have.offset,
+    let position = receiver.position();
+    let _ = responses.send(respond_with(SnapshotResult::Resume(ResumePosition {
+        file: u32::try_from(position.file).unwrap_or(u32::MAX),
+        offset: position.offset,
     })));
     let files = receiver.manifest().files.len();
     while receiver.position().file < files {
         let Some(part) = requests.next().await.and_then(|request| request.part) else {
-            incoming.keep(receiver);
-            return Err(left());
+            partial_snapshot.keep(receiver);
+            return Err(disconnected());
         };
-        let (back, taken) = blocking::<R, _>(move || {
-            let taken = match part {
+        let (returned, result) = blocking::<R, _>(move || {
+            let result = match part {
                 Part::Chunk(chunk) => {
                     receiver.write(chunk.file as usize, chunk.offset, &chunk.data)
                 }
                 Part::EndFile(end) => receiver.end_file(end.file as usize, end.crc32c),
                 Part::Begin(_) => Ok(()),
             };
-            Ok((receiver, taken))
+            Ok((receiver, result))
         })
         .await??;
-        receiver = back;
-        if let Err(error) = taken {
+        receiver = returned;
+        if let Err(error) = result {
             return Err(match error {
-                // Worth another try: the sender asks how far it is, and goes on from there.
+                // These errors are retryable: the sender requests the resume position and continues from there.
                 ReceiveError::OutOfOrder { .. } | ReceiveError::Checksum { .. } => {
-                    incoming.keep(receiver);
-                    LinkError::Broken(error_chain(&error))
+                    partial_snapshot.keep(receiver);
+                    PeerError::Interrupted(error_chain(&error))
                 }
-                _ => refused(&error),
+                _ => rejected(&error),
             });
         }
     }
-    let arrived = blocking::<R, _>(move || receiver.finish()).await??;
-    let index = arrived.meta().applied.index;
-    let snapshot = received::<R>(arrived, vote.leader_id.term).ok_or_else(|| {
-        LinkError::Refused("the snapshot is of a later term than its sender".to_owned())
+    let complete = blocking::<R, _>(move || receiver.finish()).await??;
+    let index = complete.meta().applied.index;
+    let snapshot = received::<R>(complete, vote.leader_id.term).ok_or_else(|| {
+        PeerError::Rejected("the snapshot has a later term than its sender".to_owned())
     })?;
     let response = raft
         .install_full_snapshot(vote, snapshot)
         .await
-        .map_err(|error| LinkError::Broken(error.to_string()))?;
-    tracing::info!(applied_index = index, "installed the leader's state");
-    let _ = replies.send(reply(Answered::Installed(wire::vote(&response.vote))));
+        .map_err(|error| PeerError::Interrupted(error.to_string()))?;
+    tracing::info!(
+        applied_index = index,
+        "installed a snapshot from the leader"
+    );
+    let _ = responses.send(respond_with(SnapshotResult::Installed(wire::vote(
+        &response.vote,
+    ))));
     Ok(())
 }
 
-/// Runs work that blocks on the disk on another thread: this one belongs to consensus.
+/// Runs blocking disk I/O on another thread, so that it does not block Raft.
 async fn blocking<R: AsyncRuntime, T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReceiveError> + Send + 'static,
-) -> Result<Result<T, LinkError>, LinkError> {
+) -> Result<Result<T, PeerError>, PeerError> {
     let done = R::spawn_blocking(work)
         .await
-        .map_err(|error| LinkError::Broken(error.to_string()))?;
-    Ok(done.map_err(|error| refused(&error)))
+        .map_err(|error| PeerError::Interrupted(error.to_string()))?;
+    Ok(done.map_err(|error| rejected(&error)))
 }

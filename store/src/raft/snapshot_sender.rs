@@ -1,4 +1,5 @@
-//! Sends the state to a member that needs entries which the log no longer has: files in chunks, resumed after a break.
+//! Sends a snapshot to a member that needs purged entries. Files are sent in chunks, and an interrupted transfer is
+//! resumed.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -7,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{self, Either};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use holdfast_proto::peer::snapshot_reply::{Have, Result as Answered};
 use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
+use holdfast_proto::peer::snapshot_response::{Result as SnapshotResult, ResumePosition};
 use holdfast_proto::peer::{LogId, SnapshotRequest, Vote};
 use holdfast_state::Reader;
 use holdfast_state::engine::checkpoint::{Checkpoint, MAX_CHUNK_BYTES};
@@ -16,48 +17,48 @@ use openraft::AsyncRuntime;
 use tokio::sync::mpsc;
 
 use super::state_machine::SnapshotHandle;
-use crate::runtime::throttle::Pace;
-use crate::transport::{Answers, LinkError, Peer};
+use crate::runtime::throttle::Throttle;
+use crate::transport::{Peer, PeerError, ResponseStream};
 use crate::types::error_chain;
 
-/// Most bytes sent a second: both members also serve others meanwhile.
-const RATE: u64 = 64 << 20;
+/// The transfer rate limit, because both members keep serving other traffic.
+const MAX_BYTES_PER_SECOND: u64 = 64 << 20;
 
-/// Chunks on their way from the disk to the connection.
-const AHEAD: usize = 4;
+/// The number of chunks buffered between the disk and the connection.
+const READ_AHEAD_CHUNKS: usize = 4;
 
-/// How often a broken connection is made again before openraft is told.
-const TRIES: usize = 20;
+/// How many connections are attempted before the failure is reported to openraft.
+const MAX_ATTEMPTS: usize = 20;
 
-/// Between two tries.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The delay between attempts.
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
-/// How long without any answer is too long. Installing a large state takes its time.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// The timeout for a response. Installing a large snapshot is slow.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Makes the files and sends them. Returns the receiver's vote once it has installed them; none if this leader is
-/// deposed. The reader sees the same state or a later one.
+/// Creates a checkpoint and sends it. Returns the receiver's vote once it has installed the snapshot, or `None` if this
+/// leader is deposed. The reader must see the same state as the snapshot, or a later one.
 pub(super) async fn send<R: AsyncRuntime>(
     link: &dyn Peer,
     to: u64,
     vote: Vote,
     (snapshot, reader): (SnapshotHandle, &Reader),
-) -> Result<Option<Vote>, LinkError> {
+) -> Result<Option<Vote>, PeerError> {
     let term = vote.term;
-    // `snapshot` is held until the end of this function: it keeps the log entries that follow it.
-    let (snapshot, made) = R::spawn_blocking(move || {
-        let made = snapshot.checkpoint(term);
-        (snapshot, made)
+    // `snapshot` is held until the end of this function, because it pins the log entries that follow it.
+    let (snapshot, created) = R::spawn_blocking(move || {
+        let created = snapshot.checkpoint(term);
+        (snapshot, created)
     })
     .await
-    .map_err(|error| LinkError::Refused(error.to_string()))?;
-    let made = made.map_err(|error| {
-        LinkError::Refused(format!(
-            "the snapshot cannot be made: {}",
+    .map_err(|error| PeerError::Rejected(error.to_string()))?;
+    let created = created.map_err(|error| {
+        PeerError::Rejected(format!(
+            "failed to create the snapshot: {}",
             error_chain(&error)
         ))
     })?;
-    let Some(checkpoint) = made.map(Arc::new) else {
+    let Some(checkpoint) = created.map(Arc::new) else {
         return Ok(None);
     };
     let bytes = checkpoint.manifest().size();
@@ -65,26 +66,26 @@ pub(super) async fn send<R: AsyncRuntime>(
         member = format!("{to:x}"),
         bytes,
         applied_index = checkpoint.meta().applied.index,
-        "sending the whole state to a member that is far behind"
+        "sending a snapshot to a lagging member"
     );
-    let mut failed = LinkError::NotConnected(to);
-    for _ in 0..TRIES {
+    let mut last_error = PeerError::NotConnected(to);
+    for _ in 0..MAX_ATTEMPTS {
         match attempt::<R>(link, vote, &checkpoint, reader).await {
             Ok(installed) => {
                 tracing::info!(
                     member = format!("{to:x}"),
                     bytes,
-                    "the member has installed the state"
+                    "the member has installed the snapshot"
                 );
                 drop(snapshot);
                 return Ok(Some(installed));
             }
-            Err(error @ LinkError::Refused(_)) => return Err(error),
-            Err(error) => failed = error,
+            Err(error @ PeerError::Rejected(_)) => return Err(error),
+            Err(error) => last_error = error,
         }
-        R::sleep(PAUSE).await;
+        R::sleep(RETRY_DELAY).await;
     }
-    Err(failed)
+    Err(last_error)
 }
 
 async fn attempt<R: AsyncRuntime>(
@@ -92,8 +93,8 @@ async fn attempt<R: AsyncRuntime>(
     vote: Vote,
     checkpoint: &Arc<Checkpoint>,
     reader: &Reader,
-) -> Result<Vote, LinkError> {
-    let (sender, mut receiver) = mpsc::channel(AHEAD);
+) -> Result<Vote, PeerError> {
+    let (sender, mut receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
     let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
     let opened = link.snapshot(Box::pin(requests));
     let view = reader.view();
@@ -106,27 +107,31 @@ async fn attempt<R: AsyncRuntime>(
         manifest: checkpoint.manifest().encode().into(),
         terms: terms.collect(),
     });
-    // There is room for one.
+    // The channel is empty, so this succeeds.
     let _ = sender.try_send(request(begin));
-    let mut answers = within::<R, _>(opened).await??;
-    let have = match within::<R, _>(answers.next()).await? {
-        Some(answer) => answer?.result,
+    let mut responses = with_timeout::<R, _>(opened).await??;
+    let resume = match with_timeout::<R, _>(responses.next()).await? {
+        Some(response) => response?.result,
         None => None,
     };
-    match have {
-        Some(Answered::Have(have)) => {
-            let sending = Box::pin(chunks::<R>(sender, checkpoint.clone(), have));
-            let ended = Box::pin(installed(&mut answers));
-            match future::select(sending, ended).await {
-                Either::Left((Ok(()), ended)) => ended.await,
-                // A receiver that has left may have said why.
-                Either::Left((Err(error), ended)) => ended.now_or_never().unwrap_or(Err(error)),
-                // The receiver has decided, so the rest need not be sent.
-                Either::Right((ended, _)) => ended,
+    match resume {
+        Some(SnapshotResult::Resume(resume)) => {
+            let sending = Box::pin(send_chunks::<R>(sender, checkpoint.clone(), resume));
+            let installation = Box::pin(installed(&mut responses));
+            match future::select(sending, installation).await {
+                Either::Left((Ok(()), installation)) => installation.await,
+                // A receiver that closed the stream may have sent the reason.
+                Either::Left((Err(error), installation)) => {
+                    installation.now_or_never().unwrap_or(Err(error))
+                }
+                // The receiver has already responded, so the remaining chunks are not needed.
+                Either::Right((installation, _)) => installation,
             }
         }
-        Some(Answered::Installed(vote)) => Ok(vote),
-        None => Err(LinkError::Broken("no answer to a snapshot".to_owned())),
+        Some(SnapshotResult::Installed(vote)) => Ok(vote),
+        None => Err(PeerError::Interrupted(
+            "no response to the snapshot request".to_owned(),
+        )),
     }
 }
 
@@ -134,46 +139,49 @@ fn request(part: Part) -> SnapshotRequest {
     SnapshotRequest { part: Some(part) }
 }
 
-async fn within<R: AsyncRuntime, F: Future + Send>(wanted: F) -> Result<F::Output, LinkError>
+async fn with_timeout<R: AsyncRuntime, F: Future + Send>(
+    operation: F,
+) -> Result<F::Output, PeerError>
 where
     F::Output: Send,
 {
-    R::timeout(PATIENCE, wanted)
+    R::timeout(RESPONSE_TIMEOUT, operation)
         .await
-        .map_err(|_| LinkError::Broken("no answer to a snapshot in time".to_owned()))
+        .map_err(|_| PeerError::Interrupted("the snapshot transfer timed out".to_owned()))
 }
 
 async fn installed(
-    answers: &mut Answers<holdfast_proto::peer::SnapshotReply>,
-) -> Result<Vote, LinkError> {
+    responses: &mut ResponseStream<holdfast_proto::peer::SnapshotResponse>,
+) -> Result<Vote, PeerError> {
     loop {
-        // Nothing comes while chunks are sent, so no time limit. The connection breaks if the receiver is gone.
-        match answers.next().await {
-            Some(answer) => {
-                if let Some(Answered::Installed(vote)) = answer?.result {
+        // No response arrives while chunks are being sent, so there is no timeout. The connection breaks if the
+        // receiver is gone.
+        match responses.next().await {
+            Some(response) => {
+                if let Some(SnapshotResult::Installed(vote)) = response?.result {
                     return Ok(vote);
                 }
             }
             None => {
-                return Err(LinkError::Broken(
-                    "the receiver of a snapshot is gone".to_owned(),
+                return Err(PeerError::Interrupted(
+                    "the snapshot receiver disconnected".to_owned(),
                 ));
             }
         }
     }
 }
 
-/// Sends everything from the place on that the receiver has reached.
-async fn chunks<R: AsyncRuntime>(
+/// Sends all files, starting at the receiver's resume position.
+async fn send_chunks<R: AsyncRuntime>(
     sender: mpsc::Sender<SnapshotRequest>,
     checkpoint: Arc<Checkpoint>,
-    have: Have,
-) -> Result<(), LinkError> {
-    let broken = |error: &dyn std::fmt::Display| LinkError::Broken(error.to_string());
+    resume: ResumePosition,
+) -> Result<(), PeerError> {
+    let interrupted = |error: &dyn std::fmt::Display| PeerError::Interrupted(error.to_string());
     let files = checkpoint.manifest().files.len();
-    let mut offset = have.offset;
-    let mut pace = Pace::new(RATE);
-    for file in have.file as usize..files {
+    let mut offset = resume.offset;
+    let mut throttle = Throttle::new(MAX_BYTES_PER_SECOND);
+    for file in resume.file as usize..files {
         let number = u32::try_from(file).unwrap_or(u32::MAX);
         loop {
             let reading = checkpoint.clone();
@@ -184,8 +192,8 @@ async fn chunks<R: AsyncRuntime>(
                 Ok::<_, holdfast_state::StoreError>(Bytes::from(buffer))
             })
             .await
-            .map_err(|error| broken(&error))?;
-            let data = read.map_err(|error| LinkError::Refused(error_chain(&error)))?;
+            .map_err(|error| interrupted(&error))?;
+            let data = read.map_err(|error| PeerError::Rejected(error_chain(&error)))?;
             let length = data.len();
             if length == 0 {
                 break;
@@ -195,29 +203,29 @@ async fn chunks<R: AsyncRuntime>(
                 offset,
                 data,
             });
-            within::<R, _>(sender.send(request(chunk)).boxed())
+            with_timeout::<R, _>(sender.send(request(chunk)).boxed())
                 .await?
-                .map_err(|error| broken(&error))?;
+                .map_err(|error| interrupted(&error))?;
             offset += length as u64;
-            if let Some(pause) = pace.pause(length as u64) {
-                R::sleep(pause).await;
+            if let Some(delay) = throttle.delay(length as u64) {
+                R::sleep(delay).await;
             }
         }
         let reading = checkpoint.clone();
         let crc = R::spawn_blocking(move || reading.checksum(file))
             .await
-            .map_err(|error| broken(&error))?
-            .map_err(|error| LinkError::Refused(error_chain(&error)))?;
+            .map_err(|error| interrupted(&error))?
+            .map_err(|error| PeerError::Rejected(error_chain(&error)))?;
         let end = Part::EndFile(EndFile {
             file: number,
             crc32c: crc,
         });
-        within::<R, _>(sender.send(request(end)).boxed())
+        with_timeout::<R, _>(sender.send(request(end)).boxed())
             .await?
-            .map_err(|error| broken(&error))?;
+            .map_err(|error| interrupted(&error))?;
         offset = 0;
     }
-    // The receiver has everything. This half of the stream stays open until it has confirmed that.
+    // Everything is sent. Keep the request stream open until the receiver has confirmed that.
     sender.closed().await;
     Ok(())
 }

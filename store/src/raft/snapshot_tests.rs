@@ -1,6 +1,6 @@
-//! Snapshots between the state machines of two members, as the network and openraft move them: made, received,
-//! installed, and found again after a restart.
-#![allow(clippy::unwrap_used, reason = "a test may fail where it stands")]
+//! Tests of snapshot transfer between two state machines: building, receiving, installing and recovering after a
+//! restart.
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,49 +23,51 @@ use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use prost::Message as _;
 use tempfile::TempDir;
 
-use super::agreement::{self, Agreement};
-use super::apply::{ApplyWorker, Jobs};
-use super::core::Parts;
-use super::flush::{FlushWorker, Flushes};
+use super::apply::{ApplyHandle, ApplyWorker};
+use super::core::CoreParts;
+use super::flush::{FlushHandle, FlushWorker};
+use super::log_storage::LogStorage;
+use super::reconcile::Reconciliation;
 use super::start::LogWork;
+use super::state_machine::{SnapshotHandle, received};
 use super::types::{raft_entry, raft_id};
-use super::{Core, LogStorage, SnapshotHandle, StateMachineAdapter, Types, received};
+use super::{Core, StateMachineAdapter, Types, reconcile};
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, Exec, SystemClock, Threads};
+use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::storage::databases::Databases;
-use crate::storage::instrumented::{AnyOpen, Closed, TimedEngine};
+use crate::storage::instrumented::{Closed, OpenEnginesGuard, TimedEngine};
 use crate::watch::{self, Hub, Identity};
 
 type Runtime = TokioRuntime;
 type Snapshot = SnapshotOf<Types<Runtime>, SnapshotHandle>;
 
-/// A member without consensus.
+/// A member without Raft.
 struct Member {
     core: Arc<Core>,
     machine: StateMachineAdapter,
     log: Wal,
-    jobs: Jobs,
-    flushes: Flushes,
-    exec: Threads,
-    agreement: Agreement,
+    apply_handle: ApplyHandle,
+    flush_handle: FlushHandle,
+    exec: ThreadExecutor,
+    reconciliation: Reconciliation,
     closed: Closed,
 }
 
 impl Member {
-    async fn open(folder: &Path) -> Self {
-        let wal = folder.join("wal");
+    async fn open(dir: &Path) -> Self {
+        let wal = dir.join("wal");
         std::fs::create_dir_all(&wal).unwrap();
         let options = WalOptions {
             segment_bytes: 1 << 16,
             ..WalOptions::new(1, 1)
         };
         let (log, worker, _) = Wal::open(Arc::new(RealFs::new(wal)), options).unwrap();
-        let place = Arc::new(DbDirs::open(folder).unwrap());
-        let current = place.current().unwrap();
-        let (any, closed) = AnyOpen::new();
+        let db_dirs = Arc::new(DbDirs::open(dir).unwrap());
+        let current = db_dirs.current().unwrap();
+        let (any, closed) = OpenEnginesGuard::new();
         let metrics = Arc::new(Metrics::new());
-        let open = move |folder: &Path| {
-            let engine = RocksEngine::open(folder, &RocksOptions::default())?;
+        let open = move |dir: &Path| {
+            let engine = RocksEngine::open(dir, &RocksOptions::default())?;
             let space = Arc::default();
             let (engine, closed) = TimedEngine::new(engine, metrics.clone(), space, any.clone());
             Ok((
@@ -73,9 +75,9 @@ impl Member {
                 closed,
             ))
         };
-        let (databases, engine) = Databases::open(place, &current, 0, Box::new(open)).unwrap();
+        let (databases, engine) = Databases::open(db_dirs, &current, 0, Box::new(open)).unwrap();
         let machine = StateMachine::open(engine, Options::default()).unwrap();
-        let agreement = agreement::of(&machine, &log).unwrap();
+        let reconciliation = reconcile::check(&machine, &log).unwrap();
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let (hub, hub_worker, catch_up) = Hub::new(
             machine.reader(),
@@ -83,67 +85,73 @@ impl Member {
             watch::Options::default(),
             clock.clone(),
         );
-        let core = Core::new(Parts {
+        let core = Core::new(CoreParts {
             cluster_id: 1,
             member_id: 1,
-            boot: 1,
-            newest_level: machine.max_feature_level(),
+            boot_count: 1,
+            max_feature_level: machine.max_feature_level(),
             term: Arc::default(),
             clock,
             reader: machine.reader(),
             hub,
             databases: Arc::new(databases),
             metrics: Arc::new(Metrics::new()),
-            admission: Arc::default(),
+            write_gate: Arc::default(),
             applied: (machine.applied(), machine.membership().clone()),
             election_timeout: Duration::ZERO,
             on_quarantine: Box::new(|_| {}),
         });
-        let (apply, jobs) = ApplyWorker::new(machine, core.clone());
-        let (flush, flushes) = FlushWorker::new(core.clone());
-        let exec = Threads::default();
+        let (apply, apply_handle) = ApplyWorker::new(machine, core.clone());
+        let (flush, flush_handle) = FlushWorker::new(core.clone());
+        let exec = ThreadExecutor::default();
         exec.start("wal", Box::new(LogWork(worker)));
-        agreement.establish(&log).await.unwrap();
+        reconciliation.execute(&log).await.unwrap();
         exec.start("apply", Box::new(apply));
         exec.start("flush", Box::new(flush));
         exec.start("hub", Box::new(hub_worker));
         exec.start("catch-up", Box::new(catch_up));
         let machine = StateMachineAdapter::new(
             core.clone(),
-            jobs.clone(),
-            flushes.clone(),
+            apply_handle.clone(),
+            flush_handle.clone(),
             Some(log.clone()),
         );
         Self {
             core,
             machine,
             log,
-            jobs,
-            flushes,
+            apply_handle,
+            flush_handle,
             exec,
-            agreement,
+            reconciliation,
             closed,
         }
     }
 
-    /// Ends the member as if its process were killed: nothing is flushed.
+    /// Stops the member as if its process were killed, without a flush.
     async fn kill(self) {
-        self.jobs.close();
-        self.flushes.close();
+        self.apply_handle.close();
+        self.flush_handle.close();
         self.log.close();
         self.core.hub.close();
         self.exec.join();
         let closed = self.closed;
-        drop((self.core, self.machine, self.jobs, self.flushes, self.log));
+        drop((
+            self.core,
+            self.machine,
+            self.apply_handle,
+            self.flush_handle,
+            self.log,
+        ));
         let closed = tokio::time::timeout(Duration::from_secs(20), closed).await;
-        assert!(closed.expect("nobody holds the database").is_err());
+        assert!(closed.expect("the database is closed").is_err());
     }
 
-    /// Logs and applies entries of one put each.
+    /// Appends and applies entries with one put each.
     async fn apply(&mut self, indexes: std::ops::RangeInclusive<u64>) {
         let entries: Vec<Entry> = indexes.map(entry).collect();
         let storage = LogStorage::new(self.log.clone(), None);
-        let logged = storage.durably(|log, done| log.append(entries.clone(), done));
+        let logged = storage.write_and_sync(|log, done| log.append(entries.clone(), done));
         logged.await.unwrap();
         let entries = entries
             .into_iter()
@@ -225,18 +233,18 @@ fn send(checkpoint: &Checkpoint, to: &Databases) -> holdfast_state::snapshot::Re
     receiver.finish().unwrap()
 }
 
-async fn until(what: &str, is_so: impl Fn() -> bool) {
+async fn wait_until(message: &str, condition: impl Fn() -> bool) {
     for _ in 0..1000 {
-        if is_so() {
+        if condition() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("{what}");
+    panic!("{message}");
 }
 
 #[tokio::test]
-async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
+async fn an_installed_snapshot_is_visible_immediately_and_after_a_restart() {
     let (one, two) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let mut sender = Member::open(one.path()).await;
     sender.apply(1..=50).await;
@@ -247,23 +255,23 @@ async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
         .unwrap();
     assert_eq!(built.meta.last_log_id, Some(raft_id(entry(50).id)));
     drop((built, builder));
-    assert_eq!(sender.core.holds.oldest(), u64::MAX);
-    let named = sender.current().await.unwrap();
-    assert_eq!(sender.core.holds.oldest(), 50);
+    assert_eq!(sender.core.log_pins.oldest(), u64::MAX);
+    let current = sender.current().await.unwrap();
+    assert_eq!(sender.core.log_pins.oldest(), 50);
     sender.apply(51..=60).await;
 
-    // The files hold the newest state, so a leader of an older term must not send them.
-    assert!(named.snapshot.checkpoint(1).unwrap().is_none());
-    let checkpoint = named.snapshot.checkpoint(2).unwrap().unwrap();
+    // The checkpoint has the latest state, so a leader of an older term must not send it.
+    assert!(current.snapshot.checkpoint(1).unwrap().is_none());
+    let checkpoint = current.snapshot.checkpoint(2).unwrap().unwrap();
     assert_eq!(checkpoint.meta().applied, entry(60).id);
 
     let mut member = Member::open(two.path()).await;
     member.apply(1..=10).await;
-    let too_late = send(&checkpoint, &member.core.databases);
-    assert!(received::<Runtime>(too_late, 1).is_none());
-    let arrived = send(&checkpoint, &member.core.databases);
-    drop((checkpoint, named));
-    let snapshot: Snapshot = received::<Runtime>(arrived, 2).unwrap();
+    let from_later_term = send(&checkpoint, &member.core.databases);
+    assert!(received::<Runtime>(from_later_term, 1).is_none());
+    let copied = send(&checkpoint, &member.core.databases);
+    drop((checkpoint, current));
+    let snapshot: Snapshot = received::<Runtime>(copied, 2).unwrap();
     let meta = snapshot.meta.clone();
     assert_eq!(meta.last_log_id, Some(raft_id(entry(60).id)));
     let old = member.core.reader.view();
@@ -272,9 +280,9 @@ async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
     assert_eq!(member.keys(), 60);
     assert_eq!(member.core.applied_index(), 60);
     assert_eq!(member.current().await.unwrap().meta, meta);
-    let flushed = member.flushes.flush().await.unwrap().unwrap();
+    let flushed = member.flush_handle.flush().await.unwrap().unwrap();
     assert_eq!(flushed.applied, entry(60).id);
-    // The old database is there as long as somebody reads it.
+    // The old database is kept as long as it has readers.
     assert!(two.path().join("db/CURRENT").exists());
     assert!(
         holdfast_state::engine::meta::current(&*old.engine)
@@ -283,40 +291,40 @@ async fn an_installed_snapshot_is_there_at_once_and_after_a_restart() {
     );
     drop(old);
     let is_gone = || !two.path().join("db").exists();
-    until("the old database is not removed", is_gone).await;
+    wait_until("the old database is not removed", is_gone).await;
     assert_eq!(member.log.last(), Some(entry(10).id));
     member.kill().await;
 
-    // It was killed before consensus purged the log.
+    // It was killed before Raft purged the log.
     let mut member = Member::open(two.path()).await;
-    let expected = Agreement::LogBeginsBehind(entry(60).id);
-    assert_eq!(member.agreement, expected);
+    let expected = Reconciliation::ResetLogAfter(entry(60).id);
+    assert_eq!(member.reconciliation, expected);
     assert_eq!(member.log.last(), Some(entry(60).id));
     assert_eq!(member.keys(), 60);
     assert_eq!(member.current().await.unwrap().meta, meta);
     member.apply(61..=70).await;
-    member.flushes.flush().await.unwrap();
+    member.flush_handle.flush().await.unwrap();
     member.kill().await;
     let member = Member::open(two.path()).await;
-    assert_eq!(member.agreement, Agreement::Reached);
+    assert_eq!(member.reconciliation, Reconciliation::Consistent);
     assert_eq!(member.keys(), 70);
     member.kill().await;
     sender.kill().await;
 }
 
 #[tokio::test]
-async fn a_snapshot_that_differs_from_its_announcement_is_not_installed() {
+async fn a_snapshot_that_differs_from_its_metadata_is_not_installed() {
     let (one, two) = (TempDir::new().unwrap(), TempDir::new().unwrap());
     let mut sender = Member::open(one.path()).await;
     sender.apply(1..=20).await;
     let mut member = Member::open(two.path()).await;
     let checkpoint = sender.core.engine.checkpoint().unwrap();
-    let arrived = send(&checkpoint, &member.core.databases);
-    let snapshot: Snapshot = received::<Runtime>(arrived, 2).unwrap();
+    let copied = send(&checkpoint, &member.core.databases);
+    let snapshot: Snapshot = received::<Runtime>(copied, 2).unwrap();
     let mut meta = snapshot.meta.clone();
     meta.last_log_id = Some(raft_id(entry(21).id));
-    let refused = member.install(&meta, snapshot.snapshot).await;
-    refused.unwrap_err();
+    let result = member.install(&meta, snapshot.snapshot).await;
+    result.unwrap_err();
     assert_eq!(member.keys(), 0);
     member.kill().await;
     sender.kill().await;

@@ -1,4 +1,4 @@
-//! Puts a node's consensus together, and starts it.
+//! Assembles and starts a Raft node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,103 +14,103 @@ use openraft::{AsyncRuntime, SnapshotPolicy};
 use parking_lot::Mutex;
 
 use super::apply::ApplyWorker;
-use super::core::Parts;
-use super::corruption_check::Comparer;
-use super::driver::{Driver, follow_metrics, look_after};
+use super::core::CoreParts;
+use super::corruption_check::CorruptionChecker;
+use super::driver::{Driver, follow_metrics, run_maintenance};
 use super::error::StartError;
 use super::flush::FlushWorker;
-use super::inbound::Local;
+use super::inbound::LocalPeer;
 use super::log_storage::LogStorage;
-use super::network::Peers;
-use super::node::{Call, Node};
-use super::snapshot_receiver::Incoming;
+use super::network::NetworkFactory;
+use super::node::{Node, RequestContext};
+use super::snapshot_receiver::PartialSnapshot;
 use super::state_machine::StateMachineAdapter;
-use super::{Core, RaftOf, agreement, handshake, lease, membership, proposer, read_index};
+use super::{Core, RaftOf, handshake, lease, membership, proposer, read_index, reconcile};
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, Exec, Work};
+use crate::runtime::{BackgroundWorker, Clock, WorkerExecutor};
 use crate::storage::compactor::Retention;
 use crate::storage::databases::Databases;
 use crate::storage::gc;
-use crate::storage::gc::SweepWorker;
-use crate::storage::peer_progress::MemoryWorker;
-use crate::storage::write_gate::Admission;
-use crate::transport::handshake::Greeter;
+use crate::storage::gc::GcWorker;
+use crate::storage::peer_progress::PeerProgressWorker;
+use crate::storage::write_gate::WriteGate;
+use crate::transport::handshake::Handshaker;
 use crate::transport::{Inbound, Transport};
-use crate::types::CallError;
+use crate::types::NodeError;
 use crate::watch::Hub;
 
-/// How long a request waits for a leader that is unknown or does not answer, in election timeouts: a little longer than
+/// How long a request waits for an unknown or unresponsive leader, in election timeouts. This is slightly longer than
 /// an election takes.
-const ELECTIONS_WAITED: u32 = 2;
+const LEADER_WAIT_ELECTION_TIMEOUTS: u32 = 2;
 
-/// How a member without data begins. A member with data continues where it was.
+/// How a member without data starts. A member with data ignores this.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Beginning {
-    /// By founding a cluster of these voters. Each of them must be given the same set.
+pub enum BootstrapMode {
+    /// Bootstrap a new cluster with these voters. Each of them must be given the same set.
     New(BTreeSet<u64>),
-    /// By waiting for the leader of an existing cluster, which must know this member.
+    /// Wait for the leader of an existing cluster, to which this member must have been added.
     Join,
 }
 
-/// What a node is made of.
+/// The components and settings of a node.
 pub struct NodeOptions {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// This member.
+    /// The local member ID.
     pub member_id: u64,
-    /// How often this data folder was started; numbers the proposals of this run.
-    pub boot: u64,
-    /// How it begins, if it has no data.
-    pub beginning: Beginning,
-    /// The way to the other members.
+    /// How often a node has started on this data directory. Distinguishes the proposals of this run from earlier ones.
+    pub boot_count: u64,
+    /// How the member starts if it has no data.
+    pub bootstrap_mode: BootstrapMode,
+    /// The transport to the other members.
     pub transport: Arc<dyn Transport>,
-    /// Greets them, and remembers what they have.
-    pub greeter: Arc<Greeter>,
-    /// Remembers, durably, why this member may not take part any more.
+    /// Performs handshakes with peers, and records their progress.
+    pub handshaker: Arc<Handshaker>,
+    /// Persists the reason why this member may no longer participate in the cluster.
     pub on_quarantine: Box<dyn Fn(&str) + Send + Sync>,
-    /// Answers the other members' requests, once consensus runs.
+    /// Handles requests from peers once Raft is running.
     pub inbound: Arc<Inbound>,
-    /// Called with the table of members at the start and after each change.
+    /// Called with the member table at startup and after each change.
     pub on_members: Box<dyn Fn(&Members) + Send + Sync>,
-    /// The raft term, shared with the code that writes response headers.
+    /// The Raft term, shared with the code that writes response headers.
     pub term: Arc<AtomicU64>,
     /// An election starts after 1.0 to 1.2 times this without a leader.
     pub election_timeout: Duration,
-    /// How often a leader makes itself heard.
+    /// The heartbeat interval.
     pub heartbeat: Duration,
-    /// The state is flushed to disk once the log has grown by this, so that a restart replays little.
+    /// The state is flushed once the log has grown by this many bytes, which bounds the replay after a restart.
     pub flush_log_bytes: u64,
-    /// How much flushed log is kept, for members that are away for a while.
+    /// How many bytes of flushed log are retained for lagging members.
     pub keep_log_bytes: u64,
-    /// How fast compacted history is removed.
-    pub sweep: gc::Options,
-    /// How much history automatic compaction keeps; without it, all history is kept.
+    /// The rate limits for garbage collection of compacted revisions.
+    pub gc: gc::Options,
+    /// The retention of automatic compaction. If `None`, all history is kept.
     pub auto_compaction: Option<Retention>,
-    /// How often members compare what they hold; none for never.
-    pub compare_every: Option<Duration>,
-    /// The state.
+    /// The interval between corruption checks. If `None`, they are disabled.
+    pub corruption_check_interval: Option<Duration>,
+    /// The state machine.
     pub machine: StateMachine,
-    /// The log.
+    /// The Raft log.
     pub log: Wal,
-    /// Its writer.
+    /// The WAL's writer.
     pub log_worker: Worker,
-    /// Where events go.
+    /// The watch hub, which receives the events.
     pub hub: Hub,
-    /// Receives and installs the state of another member.
+    /// Stages and installs snapshots.
     pub databases: Arc<Databases>,
-    /// What is measured.
+    /// The metrics.
     pub metrics: Arc<Metrics>,
-    /// Which writes are let in.
-    pub admission: Arc<Admission>,
-    /// How workers are run.
-    pub exec: Arc<dyn Exec>,
-    /// The time.
+    /// Admits or rejects writes.
+    pub write_gate: Arc<WriteGate>,
+    /// Runs the background workers.
+    pub exec: Arc<dyn WorkerExecutor>,
+    /// The clock.
     pub clock: Arc<dyn Clock>,
 }
 
 pub(super) struct LogWork(pub(super) Worker);
 
-impl Work for LogWork {
+impl BackgroundWorker for LogWork {
     fn step(&mut self) -> bool {
         self.0.run_once() > 0
     }
@@ -128,8 +128,8 @@ impl Work for LogWork {
     }
 }
 
-/// Starts a node on the current runtime. It serves once this returns: it leads or follows, and has applied
-/// everything that was committed before it stopped.
+/// Starts a node on the current runtime. When this returns, the node is a leader or a follower, has applied everything
+/// that was committed before it last stopped, and is ready to serve.
 pub async fn start<R: AsyncRuntime>(options: NodeOptions) -> Result<Node, StartError> {
     start_cancellable::<R>(options, &AtomicBool::new(false), &mut Cleanup::Nothing).await
 }
@@ -150,24 +150,24 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     cancelled: &AtomicBool,
     cleanup: &mut Cleanup,
 ) -> Result<Node, StartError> {
-    let agreement = agreement::of(&options.machine, &options.log)?;
+    let reconciliation = reconcile::check(&options.machine, &options.log)?;
     let voted = options.log.vote().map_or(0, |vote| vote.term);
     if voted > LogId::MAX_VALUE {
-        return Err(StartError::SenselessTerm(voted));
+        return Err(StartError::InvalidTerm(voted));
     }
     let log = options.log.clone();
-    let core = Core::new(Parts {
+    let core = Core::new(CoreParts {
         cluster_id: options.cluster_id,
         member_id: options.member_id,
-        boot: options.boot,
-        newest_level: options.machine.max_feature_level(),
+        boot_count: options.boot_count,
+        max_feature_level: options.machine.max_feature_level(),
         term: options.term,
         clock: options.clock,
         reader: options.machine.reader(),
         hub: options.hub,
         databases: options.databases,
         metrics: options.metrics,
-        admission: options.admission,
+        write_gate: options.write_gate,
         applied: (
             options.machine.applied(),
             options.machine.membership().clone(),
@@ -175,45 +175,47 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         election_timeout: options.election_timeout,
         on_quarantine: options.on_quarantine,
     });
-    let memory = options.greeter.memory().clone();
-    let (apply, jobs) = ApplyWorker::new(options.machine, core.clone());
-    let (flush, flushes) = FlushWorker::new(core.clone());
+    let peer_progress = options.handshaker.peer_progress().clone();
+    let (apply, apply_handle) = ApplyWorker::new(options.machine, core.clone());
+    let (flush, flush_handle) = FlushWorker::new(core.clone());
     *cleanup = Cleanup::Workers(Box::new({
-        let (core, jobs, flushes, memory, log) = (
+        let (core, apply_handle, flush_handle, peer_progress, log) = (
             core.clone(),
-            jobs.clone(),
-            flushes.clone(),
-            memory.clone(),
+            apply_handle.clone(),
+            flush_handle.clone(),
+            peer_progress.clone(),
             log.clone(),
         );
         move || {
-            core.sweeps.close();
-            jobs.close();
-            flushes.close();
-            memory.close();
+            core.gc.close();
+            apply_handle.close();
+            flush_handle.close();
+            peer_progress.close();
             log.close();
         }
     }));
     options
         .exec
         .start("wal", Box::new(LogWork(options.log_worker)));
-    agreement.establish(&log).await?;
+    reconciliation.execute(&log).await?;
     options.exec.start("apply", Box::new(apply));
     options.exec.start("flush", Box::new(flush));
-    let remembering = MemoryWorker(memory.clone());
-    options.exec.start("memory", Box::new(remembering));
-    let sweep = SweepWorker::new(
-        &core.sweeps,
+    let progress_worker = PeerProgressWorker(peer_progress.clone());
+    options
+        .exec
+        .start("peer-progress", Box::new(progress_worker));
+    let gc = GcWorker::new(
+        &core.gc,
         &core.reader,
         core.metrics.clone(),
         core.clock.clone(),
-        options.sweep,
+        options.gc,
         {
             let core = core.clone();
-            Box::new(move |error| core.stop_for_state("compaction", error))
+            Box::new(move |error| core.stop_on_state_error("compaction", error))
         },
     );
-    options.exec.start("sweep", Box::new(sweep));
+    options.exec.start("gc", Box::new(gc));
 
     let config = config(
         options.cluster_id,
@@ -226,92 +228,92 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     let raft = RaftOf::<R>::new(
         options.member_id,
         Arc::new(config),
-        Peers {
+        NetworkFactory {
             transport: options.transport.clone(),
-            memory: memory.clone(),
+            peer_progress: peer_progress.clone(),
             reader: core.reader.clone(),
             connectivity: core.connectivity.clone(),
         },
         LogStorage::new(log.clone(), Some(core.clone())),
         StateMachineAdapter::new(
             core.clone(),
-            jobs.clone(),
-            flushes.clone(),
+            apply_handle.clone(),
+            flush_handle.clone(),
             Some(log.clone()),
         ),
     )
     .await
     .map_err(|error| StartError::Consensus(error.to_string()))?;
 
-    options.inbound.open(Arc::new(Local::<R> {
+    options.inbound.open(Arc::new(LocalPeer::<R> {
         raft: raft.clone(),
         core: core.clone(),
         log: log.clone(),
-        incoming: Incoming::default(),
-        greeter: options.greeter.clone(),
+        partial_snapshot: PartialSnapshot::default(),
+        handshaker: options.handshaker.clone(),
     }));
-    let is_alone = begin(&raft, options.member_id, options.beginning).await?;
+    let is_sole_voter = bootstrap(&raft, options.member_id, options.bootstrap_mode).await?;
 
     let driver = Arc::new(Driver::<R> {
         raft: raft.clone(),
         core: core.clone(),
-        jobs,
-        flushes,
+        apply_handle,
+        flush_handle,
         log,
         exec: options.exec,
         flush_log_bytes: options.flush_log_bytes,
         keep_log_bytes: options.keep_log_bytes,
-        patience: options.election_timeout * ELECTIONS_WAITED,
+        leader_timeout: options.election_timeout * LEADER_WAIT_ELECTION_TIMEOUTS,
         on_members: options.on_members,
         transport: options.transport.clone(),
-        memory,
+        peer_progress,
         _inbound: options.inbound,
         leader_changes: AtomicU64::new(0),
         leader_lost: Mutex::default(),
-        hand_on_at: Mutex::default(),
+        transfer_at: Mutex::default(),
         stopping: AtomicBool::new(false),
     });
-    // Detached: each ends when the node stops.
-    let (transport, patience) = (options.transport, driver.patience);
+    // Detached: each task ends when the node stops.
+    let (transport, leader_timeout) = (options.transport, driver.leader_timeout);
     drop(R::spawn(proposer::run::<R>(
         raft.clone(),
         core.clone(),
         transport.clone(),
-        driver.memory.clone(),
-        patience,
+        driver.peer_progress.clone(),
+        leader_timeout,
     )));
     drop(R::spawn(read_index::run::<R>(
         raft.clone(),
         core.clone(),
         transport.clone(),
-        patience,
+        leader_timeout,
     )));
     drop(R::spawn(handshake::run::<R>(
         raft.clone(),
         core.clone(),
         transport.clone(),
-        options.greeter,
+        options.handshaker,
     )));
     drop(R::spawn(lease::run::<R>(core.clone(), transport)));
-    drop(R::spawn(lease::look_after::<R>(core.clone())));
+    drop(R::spawn(lease::run_expiry::<R>(core.clone())));
     drop(R::spawn(membership::run::<R>(raft.clone(), core.clone())));
     drop(R::spawn(follow_metrics(driver.clone())));
-    drop(R::spawn(look_after(driver.clone())));
+    drop(R::spawn(run_maintenance(driver.clone())));
 
     let clock = core.clock.clone();
     let node = Node::new(core, driver.clone());
     *cleanup = Cleanup::Node(node.clone());
-    wait_until_serving::<R>(&node, &*clock, is_alone, cancelled).await?;
-    // A learner must know that it is one before it answers its first request.
-    driver.note_learner(&driver.core.reader.view().members);
-    if let Some(interval) = options.compare_every {
-        let comparer = Comparer {
+    wait_until_serving::<R>(&node, &*clock, is_sole_voter, cancelled).await?;
+    // A learner must know its role before it serves its first request.
+    driver.update_learner_flag(&driver.core.reader.view().members);
+    if let Some(interval) = options.corruption_check_interval {
+        let checker = CorruptionChecker {
             raft,
             core: driver.core.clone(),
             transport: driver.transport.clone(),
             node: node.clone(),
         };
-        drop(R::spawn(comparer.run(interval)));
+        drop(R::spawn(checker.run(interval)));
     }
     if let Some(retention) = options.auto_compaction {
         drop(R::spawn(super::auto_compaction::run(
@@ -324,11 +326,11 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     Ok(node)
 }
 
-/// Founds or joins a cluster if there are no data yet, else continues. Returns whether this is the only voter.
-async fn begin<R: AsyncRuntime>(
+/// Initializes or joins a cluster if the member has no data. Returns whether this member is the only voter.
+async fn bootstrap<R: AsyncRuntime>(
     raft: &RaftOf<R>,
     member_id: u64,
-    beginning: Beginning,
+    bootstrap_mode: BootstrapMode,
 ) -> Result<bool, StartError> {
     let failed = |error: &dyn std::fmt::Display| StartError::Consensus(error.to_string());
     let is_initialized = raft
@@ -336,31 +338,31 @@ async fn begin<R: AsyncRuntime>(
         .await
         .map_err(|error| failed(&error))?;
     if !is_initialized {
-        let Beginning::New(voters) = beginning else {
+        let BootstrapMode::New(voters) = bootstrap_mode else {
             return Ok(false);
         };
-        let is_alone = voters.iter().eq([&member_id]);
+        let is_sole_voter = voters.iter().eq([&member_id]);
         match raft.initialize(voters).await {
-            // Another member was faster, and has sent its log already.
+            // Another member initialized first, and has already replicated its log.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
             Err(error) => return Err(failed(&error)),
         }
-        return Ok(is_alone);
+        return Ok(is_sole_voter);
     }
     // A single voter needs no other votes, so it need not wait for an election timeout.
-    let is_alone = raft
+    let is_sole_voter = raft
         .metrics()
         .borrow_watched()
         .membership_config
         .voter_ids()
         .eq([member_id]);
-    if is_alone {
+    if is_sole_voter {
         raft.trigger()
             .elect(false)
             .await
             .map_err(|error| failed(&error))?;
     }
-    Ok(is_alone)
+    Ok(is_sole_voter)
 }
 
 fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft::Config {
@@ -368,54 +370,58 @@ fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft:
     let election = millis(election);
     openraft::Config {
         cluster_name: format!("{cluster_id:x}"),
-        // A follower stands for election after lease + random timeout, and the lease is the maximum: so an
-        // election starts after 1.0 to 1.2 times the flag's value.
+        // A follower starts an election after the leader lease plus a random timeout, and the lease equals the maximum
+        // timeout. So an election starts after 1.0 to 1.2 times the configured value.
         election_timeout_min: election * 4 / 10,
         election_timeout_max: election * 6 / 10,
-        // An answer must come within one interval, the way there and back and the follower's sync included.
+        // A response must arrive within one interval, including the round trip and the follower's sync.
         heartbeat_interval: millis(heartbeat).max(election / 4),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 4096,
-        // `driver` decides by log bytes. openraft counts entries, and ours are batches.
+        // `driver` triggers snapshots by log size. openraft counts entries, which are batches here.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         enable_pre_vote: Some(true),
-        // A leader restored in its old term could assign log ids again that followers already hold.
+        // A leader restored in its old term could reuse log IDs that followers already have.
         enable_leader_restore: Some(mutant::is_on("leader-restored")),
-        // Without it, an old leader in a bridge partition blocks elections for ever.
+        // Without this, an old leader in a bridge partition blocks elections forever.
         quorum_loss_probe_interval: (!mutant::is_on("quorum-loss-unnoticed"))
             .then_some(election * 2),
         ..openraft::Config::default()
     }
 }
 
-/// Waits until a linearizable read works: there is a leader, and what was committed is applied. A member that is not
-/// alone waits for the others as long as it takes.
+/// Waits until a linearizable read succeeds, which requires a leader and an up-to-date state machine. There is no
+/// timeout unless this member is the only voter.
 async fn wait_until_serving<R: AsyncRuntime>(
     node: &Node,
     clock: &dyn Clock,
-    is_alone: bool,
+    is_sole_voter: bool,
     cancelled: &AtomicBool,
 ) -> Result<(), StartError> {
-    const LIMIT: Duration = Duration::from_secs(60);
-    const REMIND: Duration = Duration::from_secs(10);
-    let until = clock.now() + LIMIT;
-    let mut remind = clock.now() + REMIND;
-    let mut error = CallError::NoLeader;
-    while (!is_alone || clock.now() < until) && !cancelled.load(Ordering::Relaxed) {
-        match node.read_barrier(&Call::new(LIMIT)).await {
+    const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
+    const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+    let until = clock.now() + STARTUP_TIMEOUT;
+    let mut next_warning = clock.now() + WARNING_INTERVAL;
+    let mut error = NodeError::NoLeader;
+    while (!is_sole_voter || clock.now() < until) && !cancelled.load(Ordering::Relaxed) {
+        match node
+            .read_barrier(&RequestContext::new(STARTUP_TIMEOUT))
+            .await
+        {
             Ok(()) => return Ok(()),
-            Err(CallError::Stopped) => {
+            Err(NodeError::Stopped) => {
                 let failed = node.failed().now_or_never();
-                return Err(
-                    failed.map_or(StartError::NoLeader(CallError::Stopped), StartError::Ended)
-                );
+                return Err(failed.map_or(
+                    StartError::NoLeader(NodeError::Stopped),
+                    StartError::Stopped,
+                ));
             }
             Err(other) => error = other,
         }
-        if clock.now() >= remind {
-            remind = clock.now() + REMIND;
+        if clock.now() >= next_warning {
+            next_warning = clock.now() + WARNING_INTERVAL;
             tracing::warn!(
                 %error,
                 "waiting for a leader before clients are served; are the other members up and reachable?"

@@ -1,4 +1,4 @@
-//! The store's machine as openraft wants it: entries go to the apply worker, a snapshot is a name.
+//! Implements openraft's state machine traits. Entries go to the apply worker, and a local snapshot is only metadata.
 
 use std::io;
 use std::sync::Arc;
@@ -15,51 +15,51 @@ use openraft::{AsyncRuntime, OptionalSend};
 use tokio::sync::oneshot;
 
 use super::Core;
-use super::apply::{Job, Jobs, Source};
-use super::flush::Flushes;
-use super::holds::Hold;
+use super::apply::{ApplyHandle, ApplyJob, SnapshotSource};
+use super::flush::FlushHandle;
+use super::log_pins::LogPin;
 use super::types::{
     RaftLogId, RaftStoredMembership, Types, raft_id, raft_stored_membership, store_entry, store_id,
 };
 
-/// Entries given to the apply worker at once, in bytes: bounds what a long replay holds in memory.
-const APPLY_BYTES: usize = 4 << 20;
+/// The maximum size of one batch for the apply worker. Bounds the memory that a long replay uses.
+const MAX_APPLY_BYTES: usize = 4 << 20;
 
-/// A snapshot's content, or the way to get it.
+/// A handle to a snapshot's data.
 ///
-/// A snapshot of this node is only a name until it is sent: then a [`Checkpoint`] is made. While this handle lives, the
-/// log keeps the entries after the snapshot.
-pub struct SnapshotHandle(Content);
+/// A local snapshot is only metadata until it is sent, when a [`Checkpoint`] is created. While this handle exists, the
+/// log retains the entries after the snapshot.
+pub(crate) struct SnapshotHandle(Content);
 
 enum Content {
-    Here {
+    Local {
         engine: Arc<dyn StateEngine>,
-        _hold: Hold,
+        _pin: LogPin,
     },
     Received(Box<Received>),
 }
 
 impl SnapshotHandle {
-    /// Makes the files of the snapshot, for a leader of `term` to send. Blocks on the disk.
+    /// Creates the snapshot's files, for a leader of `term` to send. Blocks on disk I/O.
     ///
-    /// The files hold the state as it is now. So [`Checkpoint::name`] may be newer than the meta that came with this
-    /// handle. None if this node has applied entries of a later term: the leader that asked is deposed then, and must
-    /// not send anything newer than its own vote.
-    pub fn checkpoint(&self, term: u64) -> Result<Option<Checkpoint>, StoreError> {
-        let Content::Here { engine, .. } = &self.0 else {
+    /// The files contain the current state, so [`Checkpoint::meta`] may be newer than the metadata that came with this
+    /// handle. Returns `None` if this node has applied entries of a later term: the requesting leader is then deposed,
+    /// and must not send anything newer than its own vote.
+    pub(crate) fn checkpoint(&self, term: u64) -> Result<Option<Checkpoint>, StoreError> {
+        let Content::Local { engine, .. } = &self.0 else {
             return Err(StoreError::Engine {
                 operation: "send a snapshot",
                 source: "it was received, and is not installed yet".into(),
             });
         };
         let checkpoint = engine.checkpoint()?;
-        Ok(Some(checkpoint).filter(|made| made.meta().applied.term <= term))
+        Ok(Some(checkpoint).filter(|checkpoint| checkpoint.meta().applied.term <= term))
     }
 }
 
-/// A snapshot that arrived from a leader of `term`, to be given to openraft. None if it cannot be that leader's: it
-/// ends in an entry of a later term.
-pub fn received<R: AsyncRuntime>(
+/// Wraps a snapshot received from a leader of `term` for openraft. Returns `None` if it ends at an entry of a later
+/// term, and so cannot be that leader's.
+pub(crate) fn received<R: AsyncRuntime>(
     received: Received,
     term: u64,
 ) -> Option<SnapshotOf<Types<R>, SnapshotHandle>> {
@@ -72,29 +72,34 @@ pub fn received<R: AsyncRuntime>(
     })
 }
 
-/// The state machine's side of openraft.
-pub struct StateMachineAdapter {
+/// Adapts the state machine to openraft.
+pub(crate) struct StateMachineAdapter {
     core: Arc<Core>,
-    jobs: Jobs,
-    flushes: Flushes,
-    /// Entries are applied only once this log has synced them, so that the state on disk is never
-    /// ahead of the log. openraft's storage suite applies entries it never logged: none there.
+    apply_handle: ApplyHandle,
+    flush_handle: FlushHandle,
+    /// Entries are applied only after this log has synced them, so that the state on disk is never ahead of the log.
+    /// `None` in openraft's storage test suite, which applies entries that it never appended.
     log: Option<Wal>,
 }
 
-/// Makes a snapshot: flushes the state, and names what is durable then.
-pub struct SnapshotBuilder {
+/// Builds a snapshot by flushing the state and returning its metadata.
+pub(crate) struct SnapshotBuilder {
     core: Arc<Core>,
-    flushes: Flushes,
+    flush_handle: FlushHandle,
 }
 
 impl StateMachineAdapter {
-    /// openraft's view of the machine behind `jobs`.
-    pub fn new(core: Arc<Core>, jobs: Jobs, flushes: Flushes, log: Option<Wal>) -> Self {
+    /// Wraps the state machine behind `apply_handle` for openraft.
+    pub(crate) fn new(
+        core: Arc<Core>,
+        apply_handle: ApplyHandle,
+        flush_handle: FlushHandle,
+        log: Option<Wal>,
+    ) -> Self {
         Self {
             core,
-            jobs,
-            flushes,
+            apply_handle,
+            flush_handle,
             log,
         }
     }
@@ -115,7 +120,9 @@ impl StateMachineAdapter {
             })
             .await;
         }
-        self.jobs.run(|done| Job::Apply { entries, done }).await
+        self.apply_handle
+            .run(|done| ApplyJob::Apply { entries, done })
+            .await
     }
 }
 
@@ -144,13 +151,13 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
             }
             entries.push(entry);
             responders.extend(responder);
-            if bytes >= APPLY_BYTES {
+            if bytes >= MAX_APPLY_BYTES {
                 self.apply_now(std::mem::take(&mut entries)).await?;
                 bytes = 0;
             }
         }
         self.apply_now(entries).await?;
-        // The callers get their answers from the apply worker; this only ends openraft's own bookkeeping.
+        // The apply worker responds to the clients. This only completes openraft's own bookkeeping.
         for responder in responders {
             responder.send(());
         }
@@ -160,7 +167,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
             core: self.core.clone(),
-            flushes: self.flushes.clone(),
+            flush_handle: self.flush_handle.clone(),
         }
     }
 
@@ -170,27 +177,31 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
         snapshot: SnapshotHandle,
     ) -> Result<(), io::Error> {
         let source = match snapshot.0 {
-            Content::Here { engine, .. } => Source::Engine(engine),
+            Content::Local { engine, .. } => SnapshotSource::Engine(engine),
             Content::Received(received) => {
                 let expected = meta.last_log_id.as_ref().map(store_id);
                 if expected != Some(received.meta().applied) {
                     return Err(io::Error::other(
-                        "the snapshot to be installed is not the one that arrived",
+                        "the received snapshot does not match its metadata",
                     ));
                 }
-                Source::Received(received)
+                SnapshotSource::Received(received)
             }
         };
-        self.jobs.run(|done| Job::Install { source, done }).await
+        self.apply_handle
+            .run(|done| ApplyJob::Install { source, done })
+            .await
     }
 
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<Types<R>, SnapshotHandle>>, io::Error> {
-        let (done, named) = oneshot::channel();
-        self.jobs.run(|ended| Job::Durable { done, ended }).await?;
-        let name = named.await.map_err(|_| ended())?;
-        Ok(name.map(|name| snapshot::<R>(&self.core, Some(&name))))
+        let (meta_sender, meta_receiver) = oneshot::channel();
+        self.apply_handle
+            .run(|done| ApplyJob::Durable { meta_sender, done })
+            .await?;
+        let stored = meta_receiver.await.map_err(|_| worker_stopped())?;
+        Ok(stored.map(|stored| snapshot::<R>(&self.core, Some(&stored))))
     }
 }
 
@@ -198,33 +209,33 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
     type SnapshotData = SnapshotHandle;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types<R>, SnapshotHandle>, io::Error> {
-        let name = self.flushes.flush().await?;
-        Ok(snapshot::<R>(&self.core, name.as_ref()))
+        let stored = self.flush_handle.flush().await?;
+        Ok(snapshot::<R>(&self.core, stored.as_ref()))
     }
 }
 
-fn ended() -> io::Error {
-    io::Error::other("the apply worker ended")
+fn worker_stopped() -> io::Error {
+    io::Error::other("the apply worker has stopped")
 }
 
-/// Without a name: the state before the first entry.
+/// Creates a local snapshot. Without metadata, it is the empty state before the first entry.
 fn snapshot<R: AsyncRuntime>(
     core: &Core,
-    name: Option<&SnapshotMeta>,
+    stored: Option<&SnapshotMeta>,
 ) -> SnapshotOf<Types<R>, SnapshotHandle> {
-    let index = name.map_or(0, |name| name.applied.index);
+    let index = stored.map_or(0, |stored| stored.applied.index);
     openraft::Snapshot {
-        meta: name.map(meta::<R>).unwrap_or_default(),
-        snapshot: SnapshotHandle(Content::Here {
+        meta: stored.map(meta::<R>).unwrap_or_default(),
+        snapshot: SnapshotHandle(Content::Local {
             engine: core.engine.clone(),
-            _hold: core.holds.hold(index),
+            _pin: core.log_pins.pin(index),
         }),
     }
 }
 
-fn meta<R: AsyncRuntime>(name: &SnapshotMeta) -> SnapshotMetaOf<Types<R>> {
+fn meta<R: AsyncRuntime>(stored: &SnapshotMeta) -> SnapshotMetaOf<Types<R>> {
     openraft::SnapshotMeta {
-        last_log_id: Some(raft_id(name.applied)),
-        last_membership: raft_stored_membership(&name.membership),
+        last_log_id: Some(raft_id(stored.applied)),
+        last_membership: raft_stored_membership(&stored.membership),
     }
 }

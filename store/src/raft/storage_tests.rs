@@ -11,33 +11,34 @@ use openraft::impls::TokioRuntime;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 
-use super::apply::{ApplyWorker, Jobs};
-use super::core::Parts;
-use super::flush::{FlushWorker, Flushes};
+use super::apply::{ApplyHandle, ApplyWorker};
+use super::core::CoreParts;
+use super::flush::{FlushHandle, FlushWorker};
+use super::log_storage::LogStorage;
 use super::start::LogWork;
-use super::{Core, LogStorage, StateMachineAdapter, Types};
+use super::{Core, StateMachineAdapter, Types};
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, Exec, SystemClock, Threads};
+use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::watch::{self, Hub, Identity};
 
-/// What openraft's suite opens a fresh storage from.
+/// Creates fresh storage for openraft's test suite.
 struct Builder {
     engine: fn(&TempDir) -> Arc<dyn StateEngine>,
 }
 
-/// Ends the workers when a test of the suite is over, then removes the folder.
+/// Stops the workers at the end of a test, and then removes the directory.
 struct Guard {
-    jobs: Jobs,
-    flushes: Flushes,
+    apply_handle: ApplyHandle,
+    flush_handle: FlushHandle,
     log: Wal,
-    exec: Threads,
-    _folder: TempDir,
+    exec: ThreadExecutor,
+    _dir: TempDir,
 }
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.jobs.close();
-        self.flushes.close();
+        self.apply_handle.close();
+        self.flush_handle.close();
         self.log.close();
         self.exec.join();
     }
@@ -47,16 +48,16 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachineAdapter, Guard> f
     async fn build(
         &self,
     ) -> Result<(Guard, LogStorage, StateMachineAdapter), StorageError<Types<TokioRuntime>>> {
-        let folder = TempDir::new().expect("a temporary folder");
-        let engine = (self.engine)(&folder);
-        let wal = folder.path().join("wal");
-        std::fs::create_dir(&wal).expect("a folder in the temporary folder");
+        let dir = TempDir::new().expect("a temporary directory");
+        let engine = (self.engine)(&dir);
+        let wal = dir.path().join("wal");
+        std::fs::create_dir(&wal).expect("the WAL directory is created");
         let options = WalOptions {
             segment_bytes: 1 << 16,
             ..WalOptions::new(1, 1)
         };
         let (log, worker, _) =
-            Wal::open(Arc::new(RealFs::new(wal)), options).expect("an empty folder opens");
+            Wal::open(Arc::new(RealFs::new(wal)), options).expect("an empty directory opens");
         let machine =
             StateMachine::open(engine, Options::default()).expect("an empty engine opens");
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
@@ -66,38 +67,39 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachineAdapter, Guard> f
             watch::Options::default(),
             clock.clone(),
         );
-        let core = Core::new(Parts {
+        let core = Core::new(CoreParts {
             cluster_id: 1,
             member_id: 1,
-            boot: 1,
-            newest_level: machine.max_feature_level(),
+            boot_count: 1,
+            max_feature_level: machine.max_feature_level(),
             term: Arc::default(),
             clock,
             reader: machine.reader(),
             hub,
             databases: Arc::default(),
             metrics: Arc::new(Metrics::new()),
-            admission: Arc::default(),
+            write_gate: Arc::default(),
             applied: (machine.applied(), machine.membership().clone()),
             election_timeout: std::time::Duration::ZERO,
             on_quarantine: Box::new(|_| {}),
         });
-        let (apply, jobs) = ApplyWorker::new(machine, core.clone());
-        let (flush, flushes) = FlushWorker::new(core.clone());
-        let exec = Threads::default();
+        let (apply, apply_handle) = ApplyWorker::new(machine, core.clone());
+        let (flush, flush_handle) = FlushWorker::new(core.clone());
+        let exec = ThreadExecutor::default();
         exec.start("wal", Box::new(LogWork(worker)));
         exec.start("apply", Box::new(apply));
         exec.start("flush", Box::new(flush));
-        // The suite applies entries that it never logged, so apply does not wait for the log.
-        let state_machine = StateMachineAdapter::new(core, jobs.clone(), flushes.clone(), None);
+        // The suite applies entries that it never appended, so apply must not wait for the log.
+        let state_machine =
+            StateMachineAdapter::new(core, apply_handle.clone(), flush_handle.clone(), None);
         let log_storage = LogStorage::new(log.clone(), None);
         Ok((
             Guard {
-                jobs,
-                flushes,
+                apply_handle,
+                flush_handle,
                 log,
                 exec,
-                _folder: folder,
+                _dir: dir,
             },
             log_storage,
             state_machine,
@@ -119,10 +121,11 @@ async fn openrafts_suite_passes_on_the_memory_engine() {
 #[tokio::test]
 async fn openrafts_suite_passes_on_rocksdb() {
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
-    passes(|folder| {
-        let database = folder.path().join("db");
+    passes(|dir| {
+        let database = dir.path().join("db");
         Arc::new(
-            RocksEngine::open(&database, &RocksOptions::default()).expect("an empty folder opens"),
+            RocksEngine::open(&database, &RocksOptions::default())
+                .expect("an empty directory opens"),
         )
     })
     .await;

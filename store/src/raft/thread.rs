@@ -58,7 +58,7 @@ impl RaftThread {
             match (stopped, cleanup) {
                 (Some(stopped), _) => stopped.await,
                 (None, Cleanup::Node(node)) => {
-                    node.admission().space.stop();
+                    node.write_gate().space.stop();
                     node.shutdown().await;
                 }
                 (None, Cleanup::Workers(close)) => close(),

@@ -6,16 +6,16 @@ use std::marker::PhantomData;
 
 use bytes::Bytes;
 use openraft::impls::leader_id_std::LeaderId;
-use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, Vote as RaftVote};
+use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, Vote as OpenraftVote};
 use openraft::vote::RaftLeaderId;
 use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftTypeConfig};
 
 use super::proposer::Responder;
 
-/// The type configuration, over the runtime: tokio, or the simulation's.
-pub struct Types<R>(PhantomData<fn() -> R>);
+/// The type configuration, generic over the runtime: tokio or the simulation.
+pub(crate) struct Types<R>(PhantomData<fn() -> R>);
 
-// Not derived: derives would require these traits of `R`, too, which is never a value.
+// Not derived, because derives would also require these traits of `R`, which is never instantiated.
 impl<R> Clone for Types<R> {
     fn clone(&self) -> Self {
         *self
@@ -57,7 +57,7 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type Term = u64;
     // At most one leader in a term; openraft's default allows more.
     type LeaderId = LeaderId<u64, u64>;
-    type Vote = RaftVote<Self::LeaderId>;
+    type Vote = OpenraftVote<Self::LeaderId>;
     type Payload = EntryPayload<Commands, u64, EmptyNode>;
     type Entry = openraft::Entry<Leader, Self::Payload>;
     type AsyncRuntime = R;
@@ -72,12 +72,12 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type ErrorSource = BoxedErrorSource;
 }
 
-/// The leader in a log id: its term says it all.
+/// The leader part of a log ID, which is only the term.
 type Leader = <LeaderId<u64, u64> as RaftLeaderId>::Committed;
 
-/// An encoded batch of commands: what one normal entry carries.
+/// An encoded batch of commands: the payload of a normal entry.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Commands(pub Bytes);
+pub(crate) struct Commands(pub Bytes);
 
 impl fmt::Debug for Commands {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -93,13 +93,13 @@ impl fmt::Display for Commands {
 
 /// openraft's entry.
 pub(super) type RaftEntry = openraft::Entry<Leader, EntryPayload<Commands, u64, EmptyNode>>;
-/// openraft's log id.
+/// openraft's log ID.
 pub(super) type RaftLogId = openraft::LogId<Leader>;
-/// openraft's membership with the position that set it.
+/// openraft's membership, with the log ID of the entry that set it.
 pub(super) type RaftStoredMembership = openraft::StoredMembership<Leader, u64, EmptyNode>;
 pub(super) type RaftMembership = openraft::Membership<u64, EmptyNode>;
 /// openraft's vote.
-pub(super) type Ballot = RaftVote<LeaderId<u64, u64>>;
+pub(super) type RaftVote = OpenraftVote<LeaderId<u64, u64>>;
 
 pub(super) fn raft_id(id: holdfast_state::LogId) -> RaftLogId {
     openraft::LogId::new_term_index(id.term, id.index)
@@ -112,18 +112,18 @@ pub(super) fn store_id(id: &RaftLogId) -> holdfast_state::LogId {
     }
 }
 
-pub(super) fn raft_vote(vote: holdfast_state::Vote) -> Option<Ballot> {
+pub(super) fn raft_vote(vote: holdfast_state::Vote) -> Option<RaftVote> {
     let leader_id = LeaderId {
         term: vote.term,
         voted_for: vote.voted_for?,
     };
-    Some(RaftVote {
+    Some(OpenraftVote {
         leader_id,
         committed: vote.committed,
     })
 }
 
-pub(super) fn store_vote(vote: &Ballot) -> holdfast_state::Vote {
+pub(super) fn store_vote(vote: &RaftVote) -> holdfast_state::Vote {
     holdfast_state::Vote {
         term: vote.leader_id.term,
         voted_for: Some(vote.leader_id.voted_for),
@@ -151,7 +151,9 @@ pub(super) fn membership_message(
     store_membership(membership).message()
 }
 
-pub(super) fn raft_membership_of(message: holdfast_proto::command::Membership) -> RaftMembership {
+pub(super) fn raft_membership_from_message(
+    message: holdfast_proto::command::Membership,
+) -> RaftMembership {
     raft_membership(&holdfast_state::Membership::from_message(message))
 }
 

@@ -1,65 +1,66 @@
-//! Converts openraft's messages to those of the peer protocol and back.
+//! Converts between openraft's messages and the peer protocol, and validates incoming messages.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use holdfast_proto::peer::append_reply::{Matched, Result as Appended};
+use holdfast_proto::peer::append_response::{Matched, Result as AppendResult};
 use holdfast_proto::peer::entry::Payload;
-use holdfast_proto::peer::health_reply::Seen;
+use holdfast_proto::peer::health_response::PeerStatus as PeerStatusMessage;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, Entry, HealthReply, LogId, TransferLeaderRequest, Vote, VoteReply,
-    VoteRequest,
+    AppendRequest, AppendResponse, Entry, HealthResponse, LogId, TransferLeaderRequest, Vote,
+    VoteRequest, VoteResponse,
 };
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest as RaftTransfer, VoteRequest as RaftVoteRequest, VoteResponse,
+    TransferLeaderRequest as RaftTransfer, VoteRequest as RaftVoteRequest,
+    VoteResponse as RaftVoteResponse,
 };
 use openraft::{AsyncRuntime, EntryPayload};
 
 use super::types::{
-    Ballot, Commands, RaftEntry, RaftLogId, RaftMembership, Types, membership_message,
-    raft_membership_of,
+    Commands, RaftEntry, RaftLogId, RaftMembership, RaftVote, Types, membership_message,
+    raft_membership_from_message,
 };
-use crate::types::{PeerStatus, SeenByLeader};
+use crate::types::{LeaderView, PeerStatus};
 
-/// How a leader sees the others.
-pub(super) fn health_reply(seen: &SeenByLeader) -> HealthReply {
-    let peers = seen.peers.iter().map(|peer| Seen {
+/// Encodes the leader's view of its peers.
+pub(super) fn health_response(view: &LeaderView) -> HealthResponse {
+    let peers = view.peers.iter().map(|peer| PeerStatusMessage {
         id: peer.id,
         is_connected: peer.is_connected,
         connected_for_ms: u64::try_from(peer.connected_for.as_millis()).unwrap_or(u64::MAX),
         matched_index: peer.matched_index,
     });
-    HealthReply {
-        last_index: seen.last_index,
+    HealthResponse {
+        last_index: view.last_index,
         peers: peers.collect(),
     }
 }
 
-pub(super) fn seen_by_leader(leader: u64, reply: &HealthReply) -> SeenByLeader {
-    let peers = reply.peers.iter().map(|peer| PeerStatus {
+pub(super) fn leader_view(leader: u64, response: &HealthResponse) -> LeaderView {
+    let peers = response.peers.iter().map(|peer| PeerStatus {
         id: peer.id,
         is_connected: peer.is_connected,
         connected_for: Duration::from_millis(peer.connected_for_ms),
         matched_index: peer.matched_index,
     });
-    SeenByLeader {
+    LeaderView {
         leader,
-        last_index: reply.last_index,
+        last_index: response.last_index,
         peers: peers.collect(),
     }
 }
 
-/// No member is so many terms ahead of another one, however long that one was away.
-const TERMS_AHEAD: u64 = 1 << 32;
+/// No valid term is this far ahead of a member's own, however long that member was offline.
+const MAX_TERM_GAP: u64 = 1 << 32;
 
-/// More members than any cluster has.
-const MOST_MEMBERS: usize = 1000;
+/// An upper bound on the size of any real cluster.
+const MAX_MEMBERS: usize = 1000;
 
-/// A message that no sound member sends.
+/// A message that no correct member sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message {0}")]
-pub(super) struct Senseless(&'static str);
+pub(super) struct InvalidMessage(&'static str);
 
 pub(super) fn log_id(id: &RaftLogId) -> LogId {
     LogId {
@@ -68,18 +69,18 @@ pub(super) fn log_id(id: &RaftLogId) -> LogId {
     }
 }
 
-pub(super) fn raft_log_id(id: LogId) -> Result<RaftLogId, Senseless> {
+pub(super) fn raft_log_id(id: LogId) -> Result<RaftLogId, InvalidMessage> {
     if id.term.max(id.index) > holdfast_state::LogId::MAX_VALUE {
-        return Err(Senseless("about an entry that no log reaches"));
+        return Err(InvalidMessage("with an out-of-range log ID"));
     }
     Ok(openraft::LogId::new_term_index(id.term, id.index))
 }
 
-fn raft_log_ids(id: Option<LogId>) -> Result<Option<RaftLogId>, Senseless> {
+fn raft_log_ids(id: Option<LogId>) -> Result<Option<RaftLogId>, InvalidMessage> {
     id.map(raft_log_id).transpose()
 }
 
-pub(super) fn vote(vote: &Ballot) -> Vote {
+pub(super) fn vote(vote: &RaftVote) -> Vote {
     Vote {
         term: vote.leader_id.term,
         voted_for: vote.leader_id.voted_for,
@@ -87,43 +88,51 @@ pub(super) fn vote(vote: &Ballot) -> Vote {
     }
 }
 
-/// The member that receives a message, the term that it is in, and the newest level that it knows.
+/// The member that receives a message, with its current term and its highest supported feature level.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Here {
+pub(super) struct Recipient {
     pub(super) member: u64,
     pub(super) term: u64,
-    pub(super) newest_level: u32,
+    pub(super) max_feature_level: u32,
 }
 
-impl Here {
-    /// The member that asked with this vote, and now receives the answer.
-    pub(super) fn asking(vote: &Ballot) -> Self {
+impl Recipient {
+    /// Returns the member that sent a request with this vote, as the recipient of the response.
+    pub(super) fn from_own_vote(vote: &RaftVote) -> Self {
         Self {
             member: vote.leader_id.voted_for,
             term: vote.leader_id.term,
-            // Answers carry no entries.
-            newest_level: 0,
+            // Responses carry no entries.
+            max_feature_level: 0,
         }
     }
 }
 
-/// The vote in a peer's request. It must not be for the member that receives the request.
-pub(super) fn asked(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless> {
-    if vote.is_some_and(|vote| vote.voted_for == here.member) {
-        return Err(Senseless("in the name of the member that it is sent to"));
+/// Validates the vote in a peer's request, which must not name the recipient.
+pub(super) fn validate_request_vote(
+    vote: Option<Vote>,
+    recipient: Recipient,
+) -> Result<RaftVote, InvalidMessage> {
+    if vote.is_some_and(|vote| vote.voted_for == recipient.member) {
+        return Err(InvalidMessage("with the recipient's own ID as its sender"));
     }
-    ballot(vote, here)
+    validate_vote(vote, recipient)
 }
 
-/// A peer's vote. An impossible term is refused: this member would take it over, and all others would follow.
-pub(super) fn ballot(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless> {
-    let mut vote = vote.ok_or(Senseless("without a vote"))?;
-    let most = here.term.saturating_add(TERMS_AHEAD);
-    if vote.term > most.min(holdfast_state::LogId::MAX_VALUE) {
-        return Err(Senseless("of a term that no cluster reaches"));
+/// Validates a peer's vote. An impossibly high term is rejected, because this member would adopt it and spread it to
+/// the others.
+pub(super) fn validate_vote(
+    vote: Option<Vote>,
+    recipient: Recipient,
+) -> Result<RaftVote, InvalidMessage> {
+    let mut vote = vote.ok_or(InvalidMessage("without a vote"))?;
+    let max_term = recipient.term.saturating_add(MAX_TERM_GAP);
+    if vote.term > max_term.min(holdfast_state::LogId::MAX_VALUE) {
+        return Err(InvalidMessage("with an out-of-range term"));
     }
-    if vote.voted_for == here.member && vote.term > here.term {
-        // This member has not stood in that term: another one used its name. It must get past the term all the same.
+    if vote.voted_for == recipient.member && vote.term > recipient.term {
+        // This member was never a candidate in that term, so another one used its ID. It must still advance past the
+        // term.
         (vote.voted_for, vote.committed) = (0, false);
     }
     let stored = holdfast_state::Vote {
@@ -131,7 +140,7 @@ pub(super) fn ballot(vote: Option<Vote>, here: Here) -> Result<Ballot, Senseless
         voted_for: Some(vote.voted_for),
         committed: vote.committed,
     };
-    super::types::raft_vote(stored).ok_or(Senseless("without a candidate"))
+    super::types::raft_vote(stored).ok_or(InvalidMessage("without a candidate"))
 }
 
 fn entry(entry: RaftEntry) -> Entry {
@@ -148,20 +157,23 @@ fn entry(entry: RaftEntry) -> Entry {
     }
 }
 
-fn raft_entry(entry: Entry, newest_level: u32) -> Result<RaftEntry, Senseless> {
-    let id = entry.id.ok_or(Senseless("without an entry's id"))?;
+fn raft_entry(entry: Entry, max_feature_level: u32) -> Result<RaftEntry, InvalidMessage> {
+    let id = entry
+        .id
+        .ok_or(InvalidMessage("with an entry that has no log ID"))?;
     let payload = match entry.payload {
         None => EntryPayload::Blank,
         Some(Payload::Commands(encoded)) => {
-            // Refuse them here: in the log they would stop every member that applies them, at every start.
-            holdfast_state::member_changes(id.index, &encoded, newest_level)
-                .map_err(|_| Senseless("with commands that this version does not understand"))?;
+            // Reject unsupported commands here. In the log, they would stop every member that applies them, at every
+            // start.
+            holdfast_state::member_changes(id.index, &encoded, max_feature_level)
+                .map_err(|_| InvalidMessage("with unsupported commands"))?;
             EntryPayload::Normal(Commands(encoded))
         }
         Some(Payload::Membership(membership)) => {
-            let membership = raft_membership_of(membership);
-            if !is_possible(&membership) {
-                return Err(Senseless("with members that no cluster can have"));
+            let membership = raft_membership_from_message(membership);
+            if !is_valid(&membership) {
+                return Err(InvalidMessage("with an invalid membership"));
             }
             EntryPayload::Membership(membership)
         }
@@ -172,19 +184,17 @@ fn raft_entry(entry: Entry, newest_level: u32) -> Result<RaftEntry, Senseless> {
     })
 }
 
-/// Whether there are voters, in one set or two, who are all members.
-fn is_possible(membership: &RaftMembership) -> bool {
+/// Returns whether there are one or two non-empty voter sets, and all voters are members.
+fn is_valid(membership: &RaftMembership) -> bool {
     let members: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
     let configs = membership.get_joint_config();
-    let is_possible = |voters: &BTreeSet<u64>| !voters.is_empty() && voters.is_subset(&members);
-    matches!(configs.len(), 1 | 2)
-        && members.len() <= MOST_MEMBERS
-        && configs.iter().all(is_possible)
+    let is_valid = |voters: &BTreeSet<u64>| !voters.is_empty() && voters.is_subset(&members);
+    matches!(configs.len(), 1 | 2) && members.len() <= MAX_MEMBERS && configs.iter().all(is_valid)
 }
 
-/// Whether the entries follow `previous` and each other as in a log.
-fn is_log(previous: Option<&RaftLogId>, entries: &[RaftEntry], term: u64) -> bool {
-    let mut before = previous.map(|id| (id.leader_id.term, id.index));
+/// Returns whether the entries continue from `prev_log_id` with consecutive indexes and non-decreasing terms.
+fn is_contiguous(prev_log_id: Option<&RaftLogId>, entries: &[RaftEntry], term: u64) -> bool {
+    let mut before = prev_log_id.map(|id| (id.leader_id.term, id.index));
     entries.iter().all(|entry| {
         let (entry_term, index) = (entry.log_id.leader_id.term, entry.log_id.index);
         let follows = match before {
@@ -203,57 +213,64 @@ pub(super) fn append_request<R: AsyncRuntime>(
 ) -> AppendRequest {
     AppendRequest {
         vote: Some(vote(&request.vote)),
-        previous: request.prev_log_id.as_ref().map(log_id),
+        prev_log_id: request.prev_log_id.as_ref().map(log_id),
         entries: request.entries.into_iter().map(entry).collect(),
-        committed: request.leader_commit.as_ref().map(log_id),
+        leader_commit: request.leader_commit.as_ref().map(log_id),
     }
 }
 
 pub(super) fn raft_append_request<R: AsyncRuntime>(
     request: AppendRequest,
-    here: Here,
-) -> Result<AppendEntriesRequest<Types<R>>, Senseless> {
-    let vote = asked(request.vote, here)?;
-    let previous = raft_log_ids(request.previous)?;
+    recipient: Recipient,
+) -> Result<AppendEntriesRequest<Types<R>>, InvalidMessage> {
+    let vote = validate_request_vote(request.vote, recipient)?;
+    let prev_log_id = raft_log_ids(request.prev_log_id)?;
     let entries = request.entries.into_iter();
-    let entries = entries.map(|entry| raft_entry(entry, here.newest_level));
+    let entries = entries.map(|entry| raft_entry(entry, recipient.max_feature_level));
     let entries = entries.collect::<Result<Vec<_>, _>>()?;
     if !vote.committed {
-        return Err(Senseless("from a leader that nobody elected"));
+        return Err(InvalidMessage("from a leader with an uncommitted vote"));
     }
-    if !is_log(previous.as_ref(), &entries, vote.leader_id.term) {
-        return Err(Senseless("with entries that do not form a log"));
+    if !is_contiguous(prev_log_id.as_ref(), &entries, vote.leader_id.term) {
+        return Err(InvalidMessage("with non-contiguous entries"));
     }
     Ok(AppendEntriesRequest {
         vote,
-        prev_log_id: previous,
+        prev_log_id,
         entries,
-        leader_commit: raft_log_ids(request.committed)?,
+        leader_commit: raft_log_ids(request.leader_commit)?,
     })
 }
 
-pub(super) fn append_reply<R: AsyncRuntime>(result: &StreamAppendResult<Types<R>>) -> AppendReply {
+pub(super) fn append_response<R: AsyncRuntime>(
+    result: &StreamAppendResult<Types<R>>,
+) -> AppendResponse {
     let result = match result {
-        Ok(last) => Appended::Matched(Matched {
-            last: last.as_ref().map(log_id),
+        Ok(last_log_id) => AppendResult::Matched(Matched {
+            last_log_id: last_log_id.as_ref().map(log_id),
         }),
-        Err(StreamAppendError::Conflict(id)) => Appended::Conflict(log_id(id)),
-        Err(StreamAppendError::HigherVote(higher)) => Appended::Higher(vote(higher)),
+        Err(StreamAppendError::Conflict(id)) => AppendResult::Conflict(log_id(id)),
+        Err(StreamAppendError::HigherVote(higher)) => AppendResult::HigherVote(vote(higher)),
     };
-    AppendReply {
+    AppendResponse {
         result: Some(result),
     }
 }
 
 pub(super) fn append_result<R: AsyncRuntime>(
-    reply: AppendReply,
-    here: Here,
-) -> Result<StreamAppendResult<Types<R>>, Senseless> {
-    Ok(match reply.result.ok_or(Senseless("without a result"))? {
-        Appended::Matched(matched) => Ok(raft_log_ids(matched.last)?),
-        Appended::Conflict(id) => Err(StreamAppendError::Conflict(raft_log_id(id)?)),
-        Appended::Higher(higher) => Err(StreamAppendError::HigherVote(ballot(Some(higher), here)?)),
-    })
+    response: AppendResponse,
+    recipient: Recipient,
+) -> Result<StreamAppendResult<Types<R>>, InvalidMessage> {
+    Ok(
+        match response.result.ok_or(InvalidMessage("without a result"))? {
+            AppendResult::Matched(matched) => Ok(raft_log_ids(matched.last_log_id)?),
+            AppendResult::Conflict(id) => Err(StreamAppendError::Conflict(raft_log_id(id)?)),
+            AppendResult::HigherVote(higher) => Err(StreamAppendError::HigherVote(validate_vote(
+                Some(higher),
+                recipient,
+            )?)),
+        },
+    )
 }
 
 pub(super) fn vote_request<R: AsyncRuntime>(
@@ -262,7 +279,7 @@ pub(super) fn vote_request<R: AsyncRuntime>(
 ) -> VoteRequest {
     VoteRequest {
         vote: Some(vote(&request.vote)),
-        last: request.last_log_id.as_ref().map(log_id),
+        last_log_id: request.last_log_id.as_ref().map(log_id),
         is_transfer: request.leadership_transfer,
         is_pre_vote,
     }
@@ -270,31 +287,33 @@ pub(super) fn vote_request<R: AsyncRuntime>(
 
 pub(super) fn raft_vote_request<R: AsyncRuntime>(
     request: VoteRequest,
-    here: Here,
-) -> Result<RaftVoteRequest<Types<R>>, Senseless> {
+    recipient: Recipient,
+) -> Result<RaftVoteRequest<Types<R>>, InvalidMessage> {
     Ok(RaftVoteRequest {
-        vote: asked(request.vote, here)?,
-        last_log_id: raft_log_ids(request.last)?,
+        vote: validate_request_vote(request.vote, recipient)?,
+        last_log_id: raft_log_ids(request.last_log_id)?,
         leadership_transfer: request.is_transfer,
     })
 }
 
-pub(super) fn vote_reply<R: AsyncRuntime>(response: &VoteResponse<Types<R>>) -> VoteReply {
-    VoteReply {
+pub(super) fn vote_response<R: AsyncRuntime>(
+    response: &RaftVoteResponse<Types<R>>,
+) -> VoteResponse {
+    VoteResponse {
         vote: Some(vote(&response.vote)),
         is_granted: response.vote_granted,
-        last: response.last_log_id.as_ref().map(log_id),
+        last_log_id: response.last_log_id.as_ref().map(log_id),
     }
 }
 
-pub(super) fn vote_response<R: AsyncRuntime>(
-    reply: VoteReply,
-    here: Here,
-) -> Result<VoteResponse<Types<R>>, Senseless> {
-    Ok(VoteResponse {
-        vote: ballot(reply.vote, here)?,
-        vote_granted: reply.is_granted,
-        last_log_id: raft_log_ids(reply.last)?,
+pub(super) fn raft_vote_response<R: AsyncRuntime>(
+    response: VoteResponse,
+    recipient: Recipient,
+) -> Result<RaftVoteResponse<Types<R>>, InvalidMessage> {
+    Ok(RaftVoteResponse {
+        vote: validate_vote(response.vote, recipient)?,
+        vote_granted: response.is_granted,
+        last_log_id: raft_log_ids(response.last_log_id)?,
     })
 }
 
@@ -303,19 +322,19 @@ pub(super) fn transfer_request<R: AsyncRuntime>(
 ) -> TransferLeaderRequest {
     TransferLeaderRequest {
         vote: Some(vote(request.from_leader())),
-        to: *request.to_node_id(),
-        last: request.last_log_id().map(log_id),
+        transferee: *request.to_node_id(),
+        last_log_id: request.last_log_id().map(log_id),
     }
 }
 
 pub(super) fn raft_transfer_request<R: AsyncRuntime>(
     request: TransferLeaderRequest,
-    here: Here,
-) -> Result<RaftTransfer<Types<R>>, Senseless> {
+    recipient: Recipient,
+) -> Result<RaftTransfer<Types<R>>, InvalidMessage> {
     Ok(RaftTransfer::new(
-        asked(request.vote, here)?,
-        request.to,
-        raft_log_ids(request.last)?,
+        validate_request_vote(request.vote, recipient)?,
+        request.transferee,
+        raft_log_ids(request.last_log_id)?,
     ))
 }
 
@@ -358,30 +377,30 @@ mod tests {
                 payload,
             })
         });
-        let ballot = ballot(Some(LEADER), HERE);
+        let validated = validate_vote(Some(LEADER), RECIPIENT);
         let sent = AppendEntriesRequest::<Types<TokioRuntime>> {
-            vote: ballot.unwrap(),
+            vote: validated.unwrap(),
             prev_log_id: None,
             entries: entries.collect(),
             leader_commit: raft_log_ids(Some(LogId { term: 6, index: 9 })).unwrap(),
         };
         let received =
-            raft_append_request::<TokioRuntime>(append_request(sent.clone()), HERE).unwrap();
+            raft_append_request::<TokioRuntime>(append_request(sent.clone()), RECIPIENT).unwrap();
         assert_eq!(received.vote, sent.vote);
         assert_eq!(received.prev_log_id, sent.prev_log_id);
         assert_eq!(received.entries, sent.entries);
         assert_eq!(received.leader_commit, sent.leader_commit);
     }
 
-    const HERE: Here = Here {
+    const RECIPIENT: Recipient = Recipient {
         member: 2,
         term: 7,
-        newest_level: holdfast_state::FEATURE_LEVEL,
+        max_feature_level: holdfast_state::FEATURE_LEVEL,
     };
 
-    fn said(request: AppendRequest) -> String {
-        let refused = raft_append_request::<TokioRuntime>(request, HERE);
-        refused.map(|_| ()).unwrap_err().to_string()
+    fn error_of(request: AppendRequest) -> String {
+        let result = raft_append_request::<TokioRuntime>(request, RECIPIENT);
+        result.map(|_| ()).unwrap_err().to_string()
     }
 
     fn entry(term: u64, index: u64, payload: Option<Payload>) -> Entry {
@@ -393,81 +412,75 @@ mod tests {
 
     #[test]
     fn a_member_ignores_votes_for_itself_in_a_later_term() {
-        let told = |term| {
+        let validated = |term| {
             let vote = Vote {
                 term,
-                voted_for: HERE.member,
+                voted_for: RECIPIENT.member,
                 committed: true,
             };
-            let ballot = ballot(Some(vote), HERE).unwrap();
-            (ballot.leader_id.voted_for, ballot.committed)
+            let validated = validate_vote(Some(vote), RECIPIENT).unwrap();
+            (validated.leader_id.voted_for, validated.committed)
         };
-        assert_eq!(told(HERE.term), (HERE.member, true));
-        assert_eq!(told(HERE.term + 1), (0, false));
+        assert_eq!(validated(RECIPIENT.term), (RECIPIENT.member, true));
+        assert_eq!(validated(RECIPIENT.term + 1), (0, false));
     }
 
     #[test]
-    fn an_invalid_message_is_refused_with_a_reason() {
-        assert_eq!(said(AppendRequest::default()), "a message without a vote");
+    fn an_invalid_message_is_rejected_with_a_reason() {
+        assert_eq!(
+            error_of(AppendRequest::default()),
+            "a message without a vote"
+        );
         let leader = |term| Some(Vote { term, ..LEADER });
-        for term in [TERMS_AHEAD + 8, holdfast_state::LogId::MAX_VALUE, u64::MAX] {
+        for term in [MAX_TERM_GAP + 8, holdfast_state::LogId::MAX_VALUE, u64::MAX] {
             let request = AppendRequest {
                 vote: leader(term),
                 ..AppendRequest::default()
             };
-            assert_eq!(said(request), "a message of a term that no cluster reaches");
+            assert_eq!(error_of(request), "a message with an out-of-range term");
         }
         let far = AppendRequest {
-            vote: leader(TERMS_AHEAD + 7),
+            vote: leader(MAX_TERM_GAP + 7),
             ..AppendRequest::default()
         };
-        assert!(raft_append_request::<TokioRuntime>(far, HERE).is_ok());
-        let own = AppendRequest {
+        assert!(raft_append_request::<TokioRuntime>(far, RECIPIENT).is_ok());
+        let from_self = AppendRequest {
             vote: Some(Vote {
-                voted_for: HERE.member,
+                voted_for: RECIPIENT.member,
                 ..LEADER
             }),
             ..AppendRequest::default()
         };
         assert_eq!(
-            said(own),
-            "a message in the name of the member that it is sent to"
+            error_of(from_self),
+            "a message with the recipient's own ID as its sender"
         );
         let garbage = Payload::Commands(vec![1, 2, 3].into());
-        let nobody = Payload::Membership(holdfast_proto::command::Membership::default());
-        for (entries, text) in [
+        let no_members = Payload::Membership(holdfast_proto::command::Membership::default());
+        for (entries, message) in [
             (
                 vec![entry(7, u64::MAX, None)],
-                "about an entry that no log reaches",
+                "with an out-of-range log ID",
             ),
-            (
-                vec![entry(8, 5, None)],
-                "with entries that do not form a log",
-            ),
-            (
-                vec![entry(7, 6, None)],
-                "with entries that do not form a log",
-            ),
-            (
-                vec![entry(3, 5, None)],
-                "with entries that do not form a log",
-            ),
+            (vec![entry(8, 5, None)], "with non-contiguous entries"),
+            (vec![entry(7, 6, None)], "with non-contiguous entries"),
+            (vec![entry(3, 5, None)], "with non-contiguous entries"),
             (
                 vec![entry(7, 5, Some(garbage))],
-                "with commands that this version does not understand",
+                "with unsupported commands",
             ),
             (
-                vec![entry(7, 5, Some(nobody))],
-                "with members that no cluster can have",
+                vec![entry(7, 5, Some(no_members))],
+                "with an invalid membership",
             ),
         ] {
             let request = AppendRequest {
                 vote: leader(7),
-                previous: Some(LogId { term: 4, index: 4 }),
+                prev_log_id: Some(LogId { term: 4, index: 4 }),
                 entries,
-                committed: None,
+                leader_commit: None,
             };
-            assert_eq!(said(request), format!("a message {text}"));
+            assert_eq!(error_of(request), format!("a message {message}"));
         }
     }
 }

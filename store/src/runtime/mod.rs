@@ -1,10 +1,10 @@
-//! How the node's own workers (log writer, apply, hub) are run: OS threads, or steps of a simulation.
+//! Runs the node's background workers (WAL writer, apply, watch hub) on OS threads or as steps of a simulation.
 //!
 //! A worker never blocks inside a step on another worker's step, so that a simulation can run all of
 //! them on one thread in any order.
 
 pub mod rlimit;
-pub mod throttle;
+pub(crate) mod throttle;
 
 use std::sync::Arc;
 use std::thread;
@@ -13,39 +13,39 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use parking_lot::{Condvar, Mutex};
 
 /// A worker that consumes a queue.
-pub trait Work: Send {
-    /// Does everything that is queued now. Returns whether there was anything to do.
+pub trait BackgroundWorker: Send {
+    /// Processes everything that is queued. Returns whether there was any work.
     fn step(&mut self) -> bool;
 
-    /// Blocks until there may be work; false once the queue is closed and empty.
+    /// Blocks until there may be work. Returns false once the queue is closed and empty.
     fn wait(&mut self) -> bool;
 
-    /// Whether a step would do anything now.
+    /// Returns whether a step would do anything now.
     fn has_work(&self) -> bool;
 
-    /// Works until the queue is closed, on a thread of its own.
+    /// Runs on the current thread until the queue is closed.
     fn run(mut self: Box<Self>) {
         while self.step() || self.wait() {}
     }
 }
 
 /// Runs workers.
-pub trait Exec: Send + Sync {
-    /// Takes the worker over and runs it until its queue is closed.
-    fn start(&self, name: &'static str, worker: Box<dyn Work>);
+pub trait WorkerExecutor: Send + Sync {
+    /// Runs the worker until its queue is closed.
+    fn start(&self, name: &'static str, worker: Box<dyn BackgroundWorker>);
 
-    /// Blocks until every worker has ended.
+    /// Blocks until every worker has exited.
     fn join(&self);
 }
 
 /// One OS thread for each worker.
 #[derive(Default)]
-pub struct Threads {
+pub struct ThreadExecutor {
     running: Mutex<Vec<thread::JoinHandle<()>>>,
 }
 
-impl Exec for Threads {
-    fn start(&self, name: &'static str, worker: Box<dyn Work>) {
+impl WorkerExecutor for ThreadExecutor {
+    fn start(&self, name: &'static str, worker: Box<dyn BackgroundWorker>) {
         let spawned = thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || worker.run());
@@ -68,12 +68,12 @@ impl Exec for Threads {
     }
 }
 
-/// Time as the node sees it; the simulation brings its own.
+/// The node's time source. The simulation provides its own.
 pub trait Clock: Send + Sync {
-    /// Monotonic time since some fixed point.
+    /// Returns the monotonic time since a fixed point.
     fn now(&self) -> Duration;
 
-    /// Milliseconds since 1970.
+    /// Returns the Unix time in milliseconds.
     fn wall_ms(&self) -> u64;
 }
 
@@ -104,7 +104,7 @@ impl Clock for SystemClock {
 }
 
 /// A queue that can be closed. The consumer always takes everything, so there is one wake-up for each batch.
-pub struct Queue<T> {
+pub(crate) struct Queue<T> {
     state: Mutex<State<T>>,
     ready: Condvar,
 }
@@ -115,8 +115,8 @@ struct State<T> {
 }
 
 impl<T> Queue<T> {
-    /// An open, empty queue.
-    pub fn new() -> Arc<Self> {
+    /// Creates an open, empty queue.
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::new(State {
                 items: Vec::new(),
@@ -126,8 +126,8 @@ impl<T> Queue<T> {
         })
     }
 
-    /// Adds an item; gives it back if the queue is closed.
-    pub fn push(&self, item: T) -> Result<(), T> {
+    /// Adds an item, or returns it if the queue is closed.
+    pub(crate) fn push(&self, item: T) -> Result<(), T> {
         let mut state = self.state.lock();
         if state.closed {
             return Err(item);
@@ -139,13 +139,13 @@ impl<T> Queue<T> {
         Ok(())
     }
 
-    /// Takes everything there is.
-    pub fn take(&self) -> Vec<T> {
+    /// Takes all items.
+    pub(crate) fn take(&self) -> Vec<T> {
         std::mem::take(&mut self.state.lock().items)
     }
 
-    /// Blocks until there is something; false once the queue is closed and empty.
-    pub fn wait(&self) -> bool {
+    /// Blocks until there is an item. Returns false once the queue is closed and empty.
+    pub(crate) fn wait(&self) -> bool {
         let mut state = self.state.lock();
         while state.items.is_empty() && !state.closed {
             self.ready.wait(&mut state);
@@ -153,13 +153,13 @@ impl<T> Queue<T> {
         !state.items.is_empty()
     }
 
-    /// Whether there is no item.
-    pub fn is_empty(&self) -> bool {
+    /// Returns whether the queue is empty.
+    pub(crate) fn is_empty(&self) -> bool {
         self.state.lock().items.is_empty()
     }
 
-    /// Adds a last item and closes the queue, in one step. Gives the item back if the queue was closed already.
-    pub fn finish(&self, item: T) -> Result<(), T> {
+    /// Atomically adds a last item and closes the queue. Returns the item if the queue was already closed.
+    pub(crate) fn finish(&self, item: T) -> Result<(), T> {
         let mut state = self.state.lock();
         if state.closed {
             return Err(item);
@@ -170,13 +170,13 @@ impl<T> Queue<T> {
         Ok(())
     }
 
-    /// Whether the queue takes no more items.
-    pub fn is_closed(&self) -> bool {
+    /// Returns whether the queue is closed.
+    pub(crate) fn is_closed(&self) -> bool {
         self.state.lock().closed
     }
 
     /// Closes the queue for new items. Items in the queue are still consumed.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.state.lock().closed = true;
         self.ready.notify_all();
     }

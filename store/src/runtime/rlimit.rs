@@ -1,36 +1,36 @@
-//! Limits that the system sets for the process: open files, which are shared out here, and address space.
+//! Process resource limits: open files, which are divided among their users here, and address space.
 
 use std::io;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// With fewer open files, a node cannot work.
-const NEEDED: u64 = 128;
-/// With fewer, a node works only for a small database and few clients.
-const WISHED: u64 = 1024;
+/// A node cannot run with fewer open files.
+const MIN_OPEN_FILES: u64 = 128;
+/// With fewer open files, a node supports only a small database and few clients.
+const RECOMMENDED_OPEN_FILES: u64 = 1024;
 /// From this limit on, the database may keep all its tables open.
-const PLENTY: u64 = 65_536;
-/// Files for the log, threads, listeners, and whatever is open for a moment.
-const OWN: u64 = 64;
-/// The ports that share the files for connections: two for clients, and those for metrics, resource API and peers.
+const UNLIMITED_TABLES_THRESHOLD: u64 = 65_536;
+/// Descriptors for the WAL, threads, listeners and short-lived files.
+const RESERVED_FILES: u64 = 64;
+/// The ports that share the connection descriptors: two for clients, and one each for metrics, the Kubernetes API and
+/// peers.
 const PORTS: u64 = 5;
 
-/// Address space that is needed besides the budgeted memory: code, stacks, and the allocator's reserves, which are 32 MiB
-/// for each thread.
-const BESIDE: u64 = 1280 << 20;
+/// The address space needed on top of the memory budget: code, stacks, and 32 MiB of allocator reserve per thread.
+const ADDRESS_SPACE_OVERHEAD: u64 = 1280 << 20;
 
-/// How the open files are shared out.
+/// The division of the open file limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenFiles {
-    /// How many files the process may have open.
+    /// The limit of the process.
     pub limit: u64,
-    /// How many tables the database may keep open; none for all.
+    /// How many tables the database may keep open. `None` means unlimited.
     pub database: Option<i32>,
-    /// Connections that may be open on each port.
+    /// The maximum number of connections per port.
     pub connections: usize,
 }
 
-/// Raises the limit of open files as far as the system allows, for the whole process.
+/// Raises the process's soft limit on open files to the hard limit.
 pub fn raise_open_files() {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_some() && current != maximum {
@@ -39,34 +39,34 @@ pub fn raise_open_files() {
             maximum,
         };
         if let Err(error) = setrlimit(Resource::Nofile, raised) {
-            tracing::warn!(%error, "cannot raise the limit of open files as far as the system allows");
+            tracing::warn!(%error, "cannot raise the open file limit to the hard limit");
         }
     }
 }
 
-/// Shares out how many files may be open. Too low a limit is an error that says what to do.
+/// Divides the open file limit. Fails with a remedy if the limit is too low.
 pub fn open_files() -> io::Result<OpenFiles> {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    if limit < NEEDED {
+    if limit < MIN_OPEN_FILES {
         return Err(io::Error::other(format!(
-            "this process may have only {limit} files open, and a node needs {NEEDED} or more: run `ulimit -n {WISHED}` \
-             first, or set LimitNOFILE={WISHED} in the unit file"
+            "this process may have only {limit} files open, and a node needs {MIN_OPEN_FILES} or more: run \
+             `ulimit -n {RECOMMENDED_OPEN_FILES}` first, or set LimitNOFILE={RECOMMENDED_OPEN_FILES} in the unit file"
         )));
     }
-    if limit < WISHED {
+    if limit < RECOMMENDED_OPEN_FILES {
         tracing::warn!(
             limit,
-            "few files may be open; with many clients or much data, run `ulimit -n {WISHED}` first, or set \
-             LimitNOFILE={WISHED} in the unit file"
+            "the open file limit is low; with many clients or much data, run `ulimit -n {RECOMMENDED_OPEN_FILES}` \
+             first, or set LimitNOFILE={RECOMMENDED_OPEN_FILES} in the unit file"
         );
     }
-    Ok(share(limit))
+    Ok(divide(limit))
 }
 
-/// Fails if the address space has no room for the budgeted memory: the database may hang if it gets none.
+/// Fails if the address space limit is too low for the memory budget. The database may hang if an allocation fails.
 pub fn address_space(budget: u64) -> io::Result<()> {
     const MIB: u64 = 1 << 20;
-    let needed = budget.saturating_add(BESIDE);
+    let needed = budget.saturating_add(ADDRESS_SPACE_OVERHEAD);
     match getrlimit(Resource::As).current {
         Some(limit) if limit < needed => Err(io::Error::other(format!(
             "this process may have only {} MiB of address space, and a node with a memory budget of {} MiB needs {} MiB \
@@ -79,11 +79,12 @@ pub fn address_space(budget: u64) -> io::Result<()> {
     }
 }
 
-fn share(limit: u64) -> OpenFiles {
-    let half = (limit - OWN) / 2;
+fn divide(limit: u64) -> OpenFiles {
+    let half = (limit - RESERVED_FILES) / 2;
     OpenFiles {
         limit,
-        database: (limit < PLENTY).then(|| i32::try_from(half).unwrap_or(i32::MAX)),
+        database: (limit < UNLIMITED_TABLES_THRESHOLD)
+            .then(|| i32::try_from(half).unwrap_or(i32::MAX)),
         connections: usize::try_from(half / PORTS).unwrap_or(usize::MAX),
     }
 }
@@ -94,13 +95,17 @@ mod tests {
 
     #[test]
     fn the_shares_stay_below_the_limit() {
-        for limit in [NEEDED, WISHED, PLENTY - 1] {
-            let shares = share(limit);
+        for limit in [
+            MIN_OPEN_FILES,
+            RECOMMENDED_OPEN_FILES,
+            UNLIMITED_TABLES_THRESHOLD - 1,
+        ] {
+            let shares = divide(limit);
             let database = u64::try_from(shares.database.unwrap()).unwrap();
-            assert!(database + PORTS * shares.connections as u64 + OWN <= limit);
+            assert!(database + PORTS * shares.connections as u64 + RESERVED_FILES <= limit);
             assert!(database >= 32, "{limit}");
         }
-        assert_eq!(share(PLENTY).database, None);
-        assert_eq!(share(u64::MAX).limit, u64::MAX);
+        assert_eq!(divide(UNLIMITED_TABLES_THRESHOLD).database, None);
+        assert_eq!(divide(u64::MAX).limit, u64::MAX);
     }
 }

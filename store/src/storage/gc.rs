@@ -1,7 +1,7 @@
-//! The sweep worker: removes compacted history from the disk, slowly and in the background.
+//! Garbage collection: removes compacted history from disk in the background.
 //!
-//! A compaction takes effect at once. Then, in this order, the state that records it is flushed, the horizon moves, and
-//! the store's sweep goes forward in small steps with pauses between them.
+//! A compaction takes effect immediately. Afterwards, in this order, the state that records it is flushed, the horizon
+//! advances, and the garbage collector runs in small steps with delays between them.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -13,35 +13,35 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, Work};
-use crate::types::CallError;
+use crate::runtime::{BackgroundWorker, Clock};
+use crate::types::NodeError;
 
-/// The shortest time between two flushes that only a compaction needs, unless somebody waits for one.
+/// The minimum interval between flushes that only a compaction needs, unless a caller is waiting.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(5);
-/// How soon the horizon is looked at again while a running read holds it back.
-const HELD_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the horizon is rechecked while a running read holds it back.
+const HORIZON_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How fast a sweep may be.
+/// The rate limit of garbage collection.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Changes that one step looks at.
+    /// The number of changes that one step examines.
     pub batch_limit: usize,
-    /// The pause between two steps.
-    pub pause: Duration,
+    /// The delay between steps.
+    pub sleep_interval: Duration,
 }
 
 impl Default for Options {
     fn default() -> Self {
         Self {
             batch_limit: 1000,
-            pause: Duration::from_millis(10),
+            sleep_interval: Duration::from_millis(10),
         }
     }
 }
 
-/// A handle of the sweep worker. Cheap to clone.
+/// A handle to the GC worker. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Sweeps {
+pub struct GcHandle {
     shared: Arc<Shared>,
 }
 
@@ -50,68 +50,68 @@ struct Shared {
     inbox: Mutex<Inbox>,
     ready: Condvar,
     horizon: AtomicI64,
-    swept: AtomicI64,
+    collected: AtomicI64,
 }
 
 #[derive(Default)]
 struct Inbox {
     /// The newest compaction that was applied.
     compacted: i64,
-    waiting: Vec<Waiting>,
-    has_news: bool,
+    waiting: Vec<Waiter>,
+    has_updates: bool,
     is_closed: bool,
 }
 
-/// Somebody who waits until everything before a revision is removed.
-struct Waiting {
+/// A caller that waits until everything before a revision is removed.
+struct Waiter {
     revision: i64,
-    until: Option<Duration>,
-    done: oneshot::Sender<Result<(), CallError>>,
+    deadline: Option<Duration>,
+    done: oneshot::Sender<Result<(), NodeError>>,
 }
 
-impl Sweeps {
-    /// Tells the worker the oldest readable revision, whenever that has moved.
+impl GcHandle {
+    /// Notifies the worker of a new compact revision.
     pub(crate) fn compacted(&self, revision: i64) {
         let mut inbox = self.shared.inbox.lock();
         inbox.compacted = revision;
-        inbox.has_news = true;
+        inbox.has_updates = true;
         self.shared.ready.notify_one();
     }
 
-    /// Returns once this member has removed, durably, what a compaction to `revision` gave up. It does not wait for
-    /// versions that running reads still need: these are removed when the reads end.
+    /// Resolves once this member has durably removed the history compacted up to `revision`. It does not wait for
+    /// versions that running reads still need; those are removed when the reads finish.
     pub(crate) fn wait_for(
         &self,
         revision: i64,
-        until: Option<Duration>,
-    ) -> impl Future<Output = Result<(), CallError>> + use<> {
-        let (done, swept) = oneshot::channel();
+        deadline: Option<Duration>,
+    ) -> impl Future<Output = Result<(), NodeError>> + use<> {
+        let (done, receiver) = oneshot::channel();
         {
             let mut inbox = self.shared.inbox.lock();
             if !inbox.is_closed {
-                inbox.waiting.push(Waiting {
+                inbox.waiting.push(Waiter {
                     revision,
-                    until,
+                    deadline,
                     done,
                 });
-                inbox.has_news = true;
+                inbox.has_updates = true;
                 self.shared.ready.notify_one();
             }
         }
-        async move { swept.await.unwrap_or(Err(CallError::Stopped)) }
+        async move { receiver.await.unwrap_or(Err(NodeError::Stopped)) }
     }
 
-    /// The revision before which the engine may drop superseded versions.
+    /// Returns the revision before which the engine may drop superseded versions.
     pub fn horizon(&self) -> i64 {
         self.shared.horizon.load(Ordering::Relaxed)
     }
 
-    /// The revision before which everything is removed.
-    pub fn swept(&self) -> i64 {
-        self.shared.swept.load(Ordering::Relaxed)
+    /// Returns the revision before which everything has been removed.
+    pub fn collected(&self) -> i64 {
+        self.shared.collected.load(Ordering::Relaxed)
     }
 
-    /// Ends the worker. Waiting callers get an error.
+    /// Stops the worker. Waiting callers get an error.
     pub(crate) fn close(&self) {
         let mut inbox = self.shared.inbox.lock();
         inbox.is_closed = true;
@@ -120,31 +120,31 @@ impl Sweeps {
     }
 }
 
-/// Flushes, moves the horizon and sweeps.
-pub(crate) struct SweepWorker {
+/// Flushes, advances the horizon and collects garbage.
+pub(crate) struct GcWorker {
     engine: Arc<dyn StateEngine>,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     on_error: Box<dyn Fn(&StoreError) + Send>,
     shared: Arc<Shared>,
-    sweep: GarbageCollector,
+    collector: GarbageCollector,
     options: Options,
     compacted: i64,
-    waiting: Vec<Waiting>,
-    /// When there is something to do even without news.
+    waiting: Vec<Waiter>,
+    /// When the next step is due without new input.
     due: Option<Duration>,
-    /// When the state was flushed last for a compaction.
+    /// When the state was last flushed for a compaction.
     flushed: Option<Duration>,
-    /// Something was removed that is not durable yet.
+    /// Whether there are removals that are not durable yet.
     is_dirty: bool,
-    /// When the sweep that is under way began.
-    began: Option<Duration>,
+    /// When the current GC run started.
+    started_at: Option<Duration>,
 }
 
-impl SweepWorker {
-    /// A worker that first looks whether an earlier sweep was not finished.
+impl GcWorker {
+    /// Creates a worker that first resumes any incomplete GC run.
     pub(crate) fn new(
-        sweeps: &Sweeps,
+        handle: &GcHandle,
         reader: &Reader,
         metrics: Arc<Metrics>,
         clock: Arc<dyn Clock>,
@@ -152,8 +152,8 @@ impl SweepWorker {
         on_error: Box<dyn Fn(&StoreError) + Send>,
     ) -> Self {
         Self {
-            shared: sweeps.shared.clone(),
-            sweep: GarbageCollector::new(reader.clone()),
+            shared: handle.shared.clone(),
+            collector: GarbageCollector::new(reader.clone()),
             compacted: reader.view().compact_revision,
             engine: Arc::new(reader.swap_engine()),
             metrics,
@@ -164,30 +164,31 @@ impl SweepWorker {
             due: Some(Duration::ZERO),
             flushed: None,
             is_dirty: false,
-            began: None,
+            started_at: None,
         }
     }
 
-    fn take_news(&mut self) -> bool {
+    fn take_updates(&mut self) -> bool {
         let mut inbox = self.shared.inbox.lock();
         self.compacted = self.compacted.max(inbox.compacted);
         self.waiting.append(&mut inbox.waiting);
-        std::mem::take(&mut inbox.has_news)
+        std::mem::take(&mut inbox.has_updates)
     }
 
-    /// Ends the waits of those whose time is up, and forgets those who left.
+    /// Fails the waiters whose deadline has passed, and drops cancelled ones.
     fn expire(&mut self, now: Duration) {
-        let is_late = |waiting: &mut Waiting| waiting.until.is_some_and(|until| until <= now);
+        let is_late =
+            |waiting: &mut Waiter| waiting.deadline.is_some_and(|deadline| deadline <= now);
         for late in self.waiting.extract_if(.., is_late) {
-            // A caller that left needs no answer.
-            let _ = late.done.send(Err(CallError::Timeout));
+            // The caller may have been cancelled.
+            let _ = late.done.send(Err(NodeError::Timeout));
         }
         self.waiting.retain(|waiting| !waiting.done.is_closed());
     }
 
-    /// Goes one step forward. Returns when the next step is due if there is no news.
+    /// Performs one step. Returns when the next one is due without new input.
     fn advance(&mut self, now: Duration) -> Result<Option<Duration>, StoreError> {
-        let durable = self.sweep.durable_revision()?;
+        let durable = self.collector.durable_revision()?;
         let mut due = None;
         if durable < self.compacted {
             let is_awaited = self
@@ -201,34 +202,34 @@ impl SweepWorker {
             }
             due = Some(next);
         }
-        let horizon = self.sweep.raise_horizon()?;
+        let horizon = self.collector.raise_horizon()?;
         self.shared.horizon.store(horizon, Ordering::Relaxed);
         if !self.step(now)? {
-            return Ok(Some(now + self.options.pause));
+            return Ok(Some(now + self.options.sleep_interval));
         }
         self.shared
-            .swept
-            .store(self.sweep.cleared()?, Ordering::Relaxed);
-        let is_served = |waiting: &mut Waiting| waiting.revision <= durable;
+            .collected
+            .store(self.collector.cleared()?, Ordering::Relaxed);
+        let is_served = |waiting: &mut Waiter| waiting.revision <= durable;
         if self.is_dirty && self.waiting.iter_mut().any(is_served) {
             self.flush()?;
         }
         for served in self.waiting.extract_if(.., is_served) {
-            // A caller that left needs no answer.
+            // The caller may have been cancelled.
             let _ = served.done.send(Ok(()));
         }
         if horizon < durable {
-            let next = now + HELD_INTERVAL;
+            let next = now + HORIZON_RETRY_INTERVAL;
             due = Some(due.map_or(next, |due| due.min(next)));
         }
         Ok(due)
     }
 
-    /// Does one step of the sweep. Returns whether the sweep has come to its end.
+    /// Runs one GC step. Returns whether the run is complete.
     fn step(&mut self, now: Duration) -> Result<bool, StoreError> {
         let metrics = self.metrics.clone();
-        let swept = self.sweep.step(self.options.batch_limit)?;
-        if swept
+        let progress = self.collector.step(self.options.batch_limit)?;
+        if progress
             == (holdfast_state::GcProgress {
                 is_done: true,
                 ..holdfast_state::GcProgress::default()
@@ -238,13 +239,13 @@ impl SweepWorker {
         }
         self.is_dirty = true;
         let ended = self.clock.now();
-        metrics.compaction_swept(swept.removed, ended.saturating_sub(now));
-        let began = *self.began.get_or_insert(now);
-        if swept.is_done {
-            self.began = None;
-            metrics.compaction_ended(ended.saturating_sub(began), self.clock.wall_ms());
+        metrics.record_gc_step(progress.removed, ended.saturating_sub(now));
+        let started_at = *self.started_at.get_or_insert(now);
+        if progress.is_done {
+            self.started_at = None;
+            metrics.record_gc_run(ended.saturating_sub(started_at), self.clock.wall_ms());
         }
-        Ok(swept.is_done)
+        Ok(progress.is_done)
     }
 
     fn flush(&mut self) -> Result<(), StoreError> {
@@ -254,31 +255,31 @@ impl SweepWorker {
         Ok(())
     }
 
-    /// The earliest time at which there is something to do.
+    /// Returns the earliest time at which there is work.
     fn next(&self) -> Option<Duration> {
-        let ends = self.waiting.iter().filter_map(|waiting| waiting.until);
-        ends.chain(self.due).min()
+        let deadlines = self.waiting.iter().filter_map(|waiting| waiting.deadline);
+        deadlines.chain(self.due).min()
     }
 }
 
-impl Work for SweepWorker {
+impl BackgroundWorker for GcWorker {
     fn step(&mut self) -> bool {
         if self.shared.inbox.lock().is_closed {
             self.waiting.clear();
             return false;
         }
-        let has_news = self.take_news();
+        let has_updates = self.take_updates();
         let now = self.clock.now();
         self.expire(now);
-        // News does not shorten the pause between two steps.
+        // New input does not shorten the delay between steps.
         let is_due = match self.due {
-            Some(due) => due <= now || (has_news && self.began.is_none()),
-            None => has_news,
+            Some(due) => due <= now || (has_updates && self.started_at.is_none()),
+            None => has_updates,
         };
         if is_due {
             match self.advance(now) {
                 Ok(due) => self.due = due,
-                // The node stops. So the engine no longer waits for space and returns an error, which is harmless.
+                // During shutdown, the engine stops waiting for space and returns an error, which is harmless.
                 Err(_) if self.shared.inbox.lock().is_closed => {}
                 Err(error) => {
                     self.due = None;
@@ -286,7 +287,7 @@ impl Work for SweepWorker {
                 }
             }
         }
-        has_news || is_due
+        has_updates || is_due
     }
 
     fn wait(&mut self) -> bool {
@@ -296,18 +297,18 @@ impl Work for SweepWorker {
             if inbox.is_closed {
                 return false;
             }
-            if inbox.has_news {
+            if inbox.has_updates {
                 return true;
             }
             let Some(next) = next else {
                 self.shared.ready.wait(&mut inbox);
                 continue;
             };
-            let left = next.saturating_sub(self.clock.now());
-            if left.is_zero() {
+            let remaining = next.saturating_sub(self.clock.now());
+            if remaining.is_zero() {
                 return true;
             }
-            self.shared.ready.wait_for(&mut inbox, left);
+            self.shared.ready.wait_for(&mut inbox, remaining);
         }
     }
 
@@ -316,6 +317,6 @@ impl Work for SweepWorker {
         if inbox.is_closed {
             return false;
         }
-        inbox.has_news || self.next().is_some_and(|next| next <= self.clock.now())
+        inbox.has_updates || self.next().is_some_and(|next| next <= self.clock.now())
     }
 }

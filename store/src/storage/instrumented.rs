@@ -1,4 +1,4 @@
-//! Times the disk: the store reads no clock, so the server measures it from outside.
+//! Wrappers that time WAL and engine writes, and retry engine writes on a full disk. `holdfast-state` reads no clock.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -14,53 +14,53 @@ use holdfast_state::schema::Family;
 use tokio::sync::oneshot;
 
 use super::disk_monitor::DiskSpace;
-use super::write_gate::Admission;
+use super::write_gate::WriteGate;
 use crate::metrics::Metrics;
 use crate::runtime::Clock;
 
-/// RocksDB looks for space every five seconds; it gets three looks.
-const RECOVERY: Duration = Duration::from_secs(16);
+/// RocksDB checks for free space every five seconds; this allows for three checks.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(16);
 
-/// A log folder whose syncs are timed, for the metrics and for the decision whether this member should lead.
-pub fn timed_log(
-    folder: Arc<dyn WalFs>,
+/// Wraps a WAL file system to time its fsyncs, for the metrics and for deciding whether this member should step down.
+pub(crate) fn timed_wal(
+    dir: Arc<dyn WalFs>,
     metrics: Arc<Metrics>,
-    admission: Arc<Admission>,
+    write_gate: Arc<WriteGate>,
     clock: Arc<dyn Clock>,
 ) -> Arc<dyn WalFs> {
     let around = move |sync: &mut dyn FnMut() -> io::Result<()>| {
         let timer = metrics.wal_fsync.start_timer();
-        let id = admission.pace.begin(clock.now());
+        let id = write_gate.fsync_latency.begin(clock.now());
         let result = sync();
-        admission.pace.end(id, clock.now());
+        write_gate.fsync_latency.end(id, clock.now());
         timer.observe_duration();
         result
     };
-    fs::observed(folder, Arc::new(around))
+    fs::observed(dir, Arc::new(around))
 }
 
 /// A state engine whose writes are timed, and wait for space on a full disk.
-pub struct TimedEngine<E> {
+pub(crate) struct TimedEngine<E> {
     engine: E,
     metrics: Arc<Metrics>,
     space: Arc<DiskSpace>,
-    recovery: Duration,
-    /// These fields follow `engine`, so that they are dropped after the engine is closed.
-    _open: (oneshot::Sender<Infallible>, AnyOpen),
+    recovery_timeout: Duration,
+    /// Declared after `engine`, so that these are dropped after the engine is closed.
+    _open: (oneshot::Sender<Infallible>, OpenEnginesGuard),
 }
 
-/// Resolves, with an error, when an engine is closed: the last thread that used it has let go of it.
-pub type Closed = oneshot::Receiver<Infallible>;
+/// Resolves with an error when an engine is closed, that is, when its last user has dropped it.
+pub(crate) type Closed = oneshot::Receiver<Infallible>;
 
-/// Held by every engine of a node, which may have several, one after the other.
+/// Held by every engine of a node. A node may open several in succession.
 #[derive(Clone)]
-pub struct AnyOpen {
+pub(crate) struct OpenEnginesGuard {
     _open: Arc<oneshot::Sender<Infallible>>,
 }
 
-impl AnyOpen {
-    /// Returns what to give to each engine, and what resolves when the last one that got it is closed.
-    pub fn new() -> (Self, Closed) {
+impl OpenEnginesGuard {
+    /// Returns the guard to clone into each engine, and a receiver that resolves when the last clone is dropped.
+    pub(crate) fn new() -> (Self, Closed) {
         let (open, closed) = oneshot::channel();
         let _open = Arc::new(open);
         (Self { _open }, closed)
@@ -68,47 +68,50 @@ impl AnyOpen {
 }
 
 impl<E> TimedEngine<E> {
-    /// Times the writes of `engine`; `space` says how long to wait for space.
-    pub fn new(
+    /// Wraps `engine`. `space` controls waiting on a full disk.
+    pub(crate) fn new(
         engine: E,
         metrics: Arc<Metrics>,
         space: Arc<DiskSpace>,
-        any: AnyOpen,
+        guard_all: OpenEnginesGuard,
     ) -> (Self, Closed) {
         let (open, closed) = oneshot::channel();
         let engine = Self {
             engine,
             metrics,
             space,
-            recovery: RECOVERY,
-            _open: (open, any),
+            recovery_timeout: RECOVERY_TIMEOUT,
+            _open: (open, guard_all),
         };
         (engine, closed)
     }
 }
 
 impl<E: StateEngine> TimedEngine<E> {
-    /// Tries again while the disk is full: a failed attempt has changed nothing, and giving up would end the node.
+    /// Retries while the disk is full: a failed attempt changes nothing, and returning the error would stop the node.
     ///
-    /// But RocksDB may fail to notice that there is space again. Then only a new start helps, and it loses nothing.
-    fn patiently(&self, attempt: impl Fn() -> Result<(), StoreError>) -> Result<(), StoreError> {
-        let (mut met, mut roomy_since) = (None, None);
+    /// RocksDB may fail to notice that space is available again. Then only a restart helps, which loses no data.
+    fn retry_on_full_disk(
+        &self,
+        attempt: impl Fn() -> Result<(), StoreError>,
+    ) -> Result<(), StoreError> {
+        let (mut guard, mut has_space_since) = (None, None);
         loop {
             let error = match attempt() {
                 Err(error @ StoreError::OutOfSpace { .. }) => error,
                 result => return result,
             };
-            if !met.get_or_insert_with(|| self.space.meet()).wait() {
+            if !guard.get_or_insert_with(|| self.space.report_full()).wait() {
                 return Err(error);
             }
-            if !self.space.has_room() {
-                roomy_since = None;
+            if !self.space.has_space() {
+                has_space_since = None;
                 continue;
             }
-            if roomy_since.get_or_insert_with(Instant::now).elapsed() > self.recovery {
+            if has_space_since.get_or_insert_with(Instant::now).elapsed() > self.recovery_timeout {
                 tracing::error!(
                     "there is space on the disk again, but the database did not recover from the full disk: the \
-                     node stops; start it again, nothing is lost"
+                     node stops; restart it, no data is lost"
                 );
                 return Err(error);
             }
@@ -148,18 +151,18 @@ impl<E: StateEngine> StateEngine for TimedEngine<E> {
 
     fn write(&self, batch: &Batch) -> Result<(), StoreError> {
         let timer = self.metrics.backend_commit.start_timer();
-        let result = self.patiently(|| self.engine.write(batch));
+        let result = self.retry_on_full_disk(|| self.engine.write(batch));
         timer.observe_duration();
         result
     }
 
     fn flush(&self) -> Result<(), StoreError> {
-        let is_again = Cell::new(false);
-        self.patiently(|| {
-            // A refused flush occupies a thread of RocksDB for a second, and the recovery waits until that thread is
-            // idle: constant retries would prevent it for ever. So try an empty write first: it costs nothing, and is
-            // refused just as long.
-            if is_again.replace(true) {
+        let is_retry = Cell::new(false);
+        self.retry_on_full_disk(|| {
+            // A failed flush occupies a RocksDB thread for a second, and recovery waits for that thread to be idle, so
+            // constant retries would block recovery forever. Probe with an empty write first: it is free, and fails for
+            // just as long.
+            if is_retry.replace(true) {
                 self.engine.write(&Batch::default())?;
             }
             self.engine.flush()
@@ -209,10 +212,10 @@ mod tests {
 
     #[test]
     fn syncs_of_existing_log_files_are_counted() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let metrics = Arc::new(Metrics::new());
-        let log = timed_log(
-            Arc::new(RealFs::new(folder.path())),
+        let log = timed_wal(
+            Arc::new(RealFs::new(dir.path())),
             metrics.clone(),
             Arc::default(),
             Arc::new(SystemClock::default()),
@@ -235,45 +238,45 @@ mod tests {
             MemoryEngine::new(),
             Arc::new(Metrics::new()),
             space.clone(),
-            AnyOpen::new().0,
+            OpenEnginesGuard::new().0,
         );
-        engine.recovery = Duration::from_millis(300);
+        engine.recovery_timeout = Duration::from_millis(300);
         let full = || StoreError::OutOfSpace {
             operation: "write",
             source: "full".into(),
         };
-        let tries = Cell::new(0);
-        let attempt = |enough: u32| {
-            tries.set(tries.get() + 1);
-            if tries.get() < enough {
+        let attempts = Cell::new(0);
+        let attempt = |succeeds_at: u32| {
+            attempts.set(attempts.get() + 1);
+            if attempts.get() < succeeds_at {
                 Err(full())
             } else {
                 Ok(())
             }
         };
-        engine.patiently(|| attempt(2)).unwrap();
-        assert_eq!(tries.replace(0), 2);
+        engine.retry_on_full_disk(|| attempt(2)).unwrap();
+        assert_eq!(attempts.replace(0), 2);
         let since = Instant::now();
-        let error = engine.patiently(|| attempt(u32::MAX)).unwrap_err();
+        let error = engine.retry_on_full_disk(|| attempt(u32::MAX)).unwrap_err();
         assert!(matches!(error, StoreError::OutOfSpace { .. }), "{error}");
-        assert!(since.elapsed() > engine.recovery && tries.get() > 2);
-        // A node that stops waits for nothing.
+        assert!(since.elapsed() > engine.recovery_timeout && attempts.get() > 2);
+        // During shutdown, there are no retries.
         space.stop();
-        tries.set(0);
-        engine.patiently(|| attempt(2)).unwrap_err();
-        assert_eq!(tries.get(), 1);
+        attempts.set(0);
+        engine.retry_on_full_disk(|| attempt(2)).unwrap_err();
+        assert_eq!(attempts.get(), 1);
     }
 
     #[test]
     fn engine_writes_are_counted_and_reach_the_engine() {
         let metrics = Arc::new(Metrics::new());
-        let (any, mut all_closed) = AnyOpen::new();
+        let (guard_all, mut all_closed) = OpenEnginesGuard::new();
         let open = || {
             TimedEngine::new(
                 MemoryEngine::new(),
                 metrics.clone(),
                 Arc::default(),
-                any.clone(),
+                guard_all.clone(),
             )
         };
         let (engine, mut closed) = open();
@@ -292,7 +295,7 @@ mod tests {
         assert_eq!(closed.try_recv(), Err(oneshot::error::TryRecvError::Empty));
         drop(engine);
         assert_eq!(closed.try_recv(), Err(oneshot::error::TryRecvError::Closed));
-        drop(any);
+        drop(guard_all);
         let still_open = all_closed.try_recv();
         assert_eq!(still_open, Err(oneshot::error::TryRecvError::Empty));
         drop(other);

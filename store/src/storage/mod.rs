@@ -1,13 +1,16 @@
-//! TODO
+//! Local storage of a member: the data directory, its databases, and the background work that maintains them.
+//!
+//! [`write_gate`] decides whether a write is accepted, based on the [`quota`] and the [`disk_monitor`]. [`compactor`]
+//! schedules compactions, [`gc`] removes compacted history, and [`scrub`] verifies checksums.
 
 pub mod compactor;
 pub mod data_dir;
-pub mod databases;
-pub mod disk_monitor;
-pub mod fsync_latency;
+pub(crate) mod databases;
+pub(crate) mod disk_monitor;
+pub(crate) mod fsync_latency;
 pub mod gc;
-pub mod instrumented;
+pub(crate) mod instrumented;
 pub mod peer_progress;
-pub mod quota;
-pub mod scrub;
-pub mod write_gate;
+pub(crate) mod quota;
+pub(crate) mod scrub;
+pub(crate) mod write_gate;

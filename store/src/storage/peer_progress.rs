@@ -1,97 +1,96 @@
-//! What this member remembers of the others, so that one that lost its data folder, or got back an old one, is recognised.
+//! The persisted progress of each peer, used to detect a member whose data directory was lost or rolled back.
 //!
-//! Such a member could vote a second time in a term, or lack an entry that it acknowledged, and so undo what a quorum has
-//! decided. Each member keeps for every other one:
+//! Such a member could vote twice in a term, or lack an entry that it acknowledged, and thereby undo a quorum decision.
+//! Each member records for every peer:
 //!
-//! - its starts: a folder has a random number for each, so an older copy lacks the newer ones;
-//! - the newest level that its version knows;
-//! - the newest term it voted in;
-//! - the newest entry it acknowledged, and the term of the leader that it acknowledged it to.
+//! - its boot IDs, of which a stale copy of its data directory lacks the newer ones;
+//! - the highest feature level that it supports;
+//! - the highest term in which it voted;
+//! - the latest entry that it acknowledged, and the term of the leader at that time.
 //!
-//! News of starts and votes is on the disk before it counts. [`crate::transport::handshake`] finds out what a member lacks.
+//! Boot IDs and votes are persisted before they are acted on. [`crate::transport::handshake`] performs the comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use holdfast_proto::peer::{LogId, Remembered};
+use holdfast_proto::peer::{LogId, PeerProgress};
 use holdfast_state::fs::{BLOCK, WalFs};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use crate::runtime::{Queue, Work};
+use crate::runtime::{BackgroundWorker, Queue};
 
-/// The file's name in the member's folder.
+/// The file name in the member directory.
 pub const FILE: &str = "remembered.json";
-/// The next version is written into this file, whose space is there already. So a full disk does not keep this member from
-/// remembering.
+/// The next version is written to this preallocated file, so that saving works on a full disk.
 const SPARE: &str = "remembered.json.new";
-/// The version before, until it becomes the spare file.
+/// The previous version, until it becomes the spare file.
 const OLD: &str = "remembered.json.old";
-/// All of them.
+/// All file names.
 pub const FILES: [&str; 3] = [SPARE, OLD, FILE];
 
-/// What to do with a member whose data are lost.
-pub(crate) const REPLACE: &str = "replace this one: etcdctl member remove, etcdctl member add, then start it with a new data folder and --initial-cluster-state=existing; keep the old folder until you are sure that no data is missing";
+/// The remedy for a member that has lost data.
+pub(crate) const REPLACE_MEMBER_HINT: &str = "replace this one: etcdctl member remove, etcdctl member add, then start it with a new data directory and --initial-cluster-state=existing; keep the old directory until you are sure that no data is missing";
 
-/// Starts that are remembered of one member. There are several only if copies of its folder were started.
-const STARTS: usize = 16;
+/// The maximum number of boot IDs per peer. There are several only if copies of its data directory were started.
+const MAX_BOOT_IDS: usize = 16;
 
-/// What one member has shown to have.
+/// The recorded progress of one peer. The field names are part of the file format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Past {
+struct ProgressRecord {
     starts: BTreeSet<u64>,
-    /// The newest term that it gave a vote in.
+    /// The highest term in which it voted.
     term: u64,
-    /// The newest entry that it acknowledged: the leader's term, the entry's term, and its index.
+    /// The latest entry that it acknowledged: the leader's term, the entry's term, and its index.
     acknowledged: (u64, u64, u64),
-    /// Its newest known start, counted, and the newest level that it knew then. This is not written down: versions from
-    /// before levels refuse a file with anything new in it.
+    /// Its latest known boot counter, and the highest feature level that it supported then. This is not persisted,
+    /// because versions that predate feature levels reject unknown fields.
     #[serde(skip)]
     level: (u64, u32),
 }
 
-impl Past {
-    fn add(&mut self, told: &Remembered) {
+impl ProgressRecord {
+    fn add(&mut self, report: &PeerProgress) {
         self.starts
-            .extend(told.starts.iter().filter(|&&start| start != 0));
-        while self.starts.len() > STARTS {
+            .extend(report.boot_ids.iter().filter(|&&boot_id| boot_id != 0));
+        while self.starts.len() > MAX_BOOT_IDS {
             self.starts.pop_first();
         }
-        self.term = self.term.max(told.term);
-        self.level = self.level.max((told.boot, told.level));
-        if let Some(last) = told.last {
-            let entry = (told.leader_term, last.term, last.index);
+        self.term = self.term.max(report.term);
+        self.level = self.level.max((report.boot_count, report.feature_level));
+        if let Some(last) = report.last_log_id {
+            let entry = (report.leader_term, last.term, last.index);
             self.acknowledged = self.acknowledged.max(entry);
         }
     }
 
-    fn message(&self, member: u64) -> Remembered {
+    fn message(&self, member: u64) -> PeerProgress {
         let (leader_term, term, index) = self.acknowledged;
-        Remembered {
-            member,
-            starts: self.starts.iter().copied().collect(),
+        PeerProgress {
+            member_id: member,
+            boot_ids: self.starts.iter().copied().collect(),
             term: self.term,
             leader_term,
-            last: (index > 0).then_some(LogId { term, index }),
-            boot: self.level.0,
-            level: self.level.1,
+            last_log_id: (index > 0).then_some(LogId { term, index }),
+            boot_count: self.level.0,
+            feature_level: self.level.1,
         }
     }
 }
 
-/// The file. Ids are in hexadecimal.
+/// The file contents. Member IDs are hexadecimal.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Stored {
-    /// The checksum of `members`: with one changed number, a sound member could be refused.
+struct ProgressFile {
+    /// The checksum of `members`. A single corrupt number could get a healthy member rejected.
     checksum: String,
-    members: BTreeMap<String, Past>,
+    members: BTreeMap<String, ProgressRecord>,
 }
 
-fn sum(members: &BTreeMap<String, Past>) -> io::Result<String> {
+fn compute_checksum(members: &BTreeMap<String, ProgressRecord>) -> io::Result<String> {
     let text = serde_json::to_vec(members)?;
     Ok(format!("{:08x}", crc32c::crc32c(&text)))
 }
@@ -100,149 +99,154 @@ fn has(names: &[String], name: &str) -> bool {
     names.iter().any(|one| one == name)
 }
 
-/// Ends what a crash or an error has interrupted: the version before becomes the current one if there is none, else the
-/// spare file. Answers with the files that there are.
-fn tidy(folder: &dyn WalFs) -> io::Result<Vec<String>> {
-    let names = folder.list()?;
+/// Completes an interrupted save: the previous version becomes the current file if there is none, and the spare file
+/// otherwise. Returns the names of the existing files.
+fn recover_files(dir: &dyn WalFs) -> io::Result<Vec<String>> {
+    let names = dir.list()?;
     if !has(&names, OLD) {
         return Ok(names);
     }
-    folder.rename(OLD, if has(&names, FILE) { SPARE } else { FILE })?;
-    folder.sync_dir()?;
-    folder.list()
+    dir.rename(OLD, if has(&names, FILE) { SPARE } else { FILE })?;
+    dir.sync_dir()?;
+    dir.list()
 }
 
-/// Told when everything that was remembered before is on the disk.
+/// Notified when all earlier updates are on disk.
 type Saved = oneshot::Sender<io::Result<()>>;
 
-/// What is remembered of all others.
-pub struct Memory {
-    folder: Arc<dyn WalFs>,
-    others: Mutex<BTreeMap<u64, Past>>,
-    /// Counts changes.
+/// The recorded progress of all peers.
+pub struct PeerProgressStore {
+    dir: Arc<dyn WalFs>,
+    peers: Mutex<BTreeMap<u64, ProgressRecord>>,
+    /// Incremented on each change.
     version: AtomicU64,
-    /// The version on the disk.
+    /// The version that is on disk.
     saved: AtomicU64,
     queue: Arc<Queue<Option<Saved>>>,
 }
 
-impl Memory {
-    /// What was remembered at the last start, from a file in this folder.
-    pub fn open(folder: Arc<dyn WalFs>) -> io::Result<Self> {
-        let damaged = |reason: String| {
+impl PeerProgressStore {
+    /// Loads the progress that was persisted in `dir`.
+    pub fn open(dir: Arc<dyn WalFs>) -> io::Result<Self> {
+        let corrupt = |reason: String| {
             let text = format!(
-                "{reason}. If all other members are healthy, remove this file: the node then starts without knowing \
-                 what the others had"
+                "{reason}. If all other members are healthy, remove this file: the node then starts without \
+                 its record of peer progress"
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         };
-        let mut others = BTreeMap::new();
-        if has(&tidy(&*folder)?, FILE) {
-            let file = folder.open(FILE)?;
+        let mut peers = BTreeMap::new();
+        if has(&recover_files(&*dir)?, FILE) {
+            let file = dir.open(FILE)?;
             let mut text = vec![0; usize::try_from(file.size()?).unwrap_or_default()];
             file.read_at(0, &mut text)?;
-            let stored: Stored =
-                serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
-            if stored.checksum != sum(&stored.members)? {
-                return Err(damaged("its checksum does not match".to_owned()));
+            let stored: ProgressFile =
+                serde_json::from_slice(&text).map_err(|error| corrupt(error.to_string()))?;
+            if stored.checksum != compute_checksum(&stored.members)? {
+                return Err(corrupt("its checksum does not match".to_owned()));
             }
-            for (id, past) in stored.members {
+            for (id, progress) in stored.members {
                 let id =
-                    u64::from_str_radix(&id, 16).map_err(|error| damaged(error.to_string()))?;
-                others.insert(id, past);
+                    u64::from_str_radix(&id, 16).map_err(|error| corrupt(error.to_string()))?;
+                peers.insert(id, progress);
             }
         }
         Ok(Self {
-            folder,
-            others: Mutex::new(others),
+            dir,
+            peers: Mutex::new(peers),
             version: AtomicU64::new(0),
             saved: AtomicU64::new(0),
             queue: Queue::new(),
         })
     }
 
-    /// What is remembered of one member.
-    pub fn of(&self, member: u64) -> Remembered {
-        let others = self.others.lock();
-        others
+    /// Returns the recorded progress of one peer.
+    pub fn get(&self, member: u64) -> PeerProgress {
+        let peers = self.peers.lock();
+        peers
             .get(&member)
-            .map_or_else(Remembered::default, |past| past.message(member))
+            .map_or_else(PeerProgress::default, |progress| progress.message(member))
     }
 
-    /// What is remembered of all.
-    pub fn all(&self) -> Vec<Remembered> {
-        let others = self.others.lock();
-        others.iter().map(|(id, past)| past.message(*id)).collect()
+    /// Returns the recorded progress of all peers.
+    pub fn all(&self) -> Vec<PeerProgress> {
+        let peers = self.peers.lock();
+        peers
+            .iter()
+            .map(|(id, progress)| progress.message(*id))
+            .collect()
     }
 
-    /// Notes that a member has all that was `asked` for, and its newest start.
-    pub fn met(&self, member: u64, asked: &Remembered, has: &Remembered) {
-        self.change(member, |past| {
-            if !has.starts.is_empty() {
-                // The member has these starts, so its newest one stands for them.
-                past.starts.retain(|start| !asked.starts.contains(start));
+    /// Records that a peer has confirmed everything in `expected`, along with its current boot ID.
+    pub fn record_handshake(&self, member: u64, expected: &PeerProgress, reported: &PeerProgress) {
+        self.change(member, |progress| {
+            if !reported.boot_ids.is_empty() {
+                // The peer has confirmed these boot IDs, so its current one supersedes them.
+                progress
+                    .starts
+                    .retain(|boot_id| !expected.boot_ids.contains(boot_id));
             }
-            let newest = Remembered {
-                starts: has.starts.clone(),
-                boot: has.boot,
-                level: has.level,
-                ..Remembered::default()
+            let newest = PeerProgress {
+                boot_ids: reported.boot_ids.clone(),
+                boot_count: reported.boot_count,
+                feature_level: reported.feature_level,
+                ..PeerProgress::default()
             };
-            past.add(&newest);
+            progress.add(&newest);
         });
     }
 
-    /// Takes over what another member remembers of a third one.
-    pub fn told(&self, of: &Remembered) {
-        self.change(of.member, |past| past.add(of));
+    /// Merges what a peer has recorded about a third member.
+    pub fn merge(&self, other: &PeerProgress) {
+        self.change(other.member_id, |progress| progress.add(other));
     }
 
-    /// A member has acknowledged an entry to the leader of a term.
-    pub fn acknowledged(&self, member: u64, leader_term: u64, last: LogId) {
-        self.change(member, |past| {
+    /// Records that a peer acknowledged an entry to the leader of `leader_term`.
+    pub fn record_ack(&self, member: u64, leader_term: u64, last: LogId) {
+        self.change(member, |progress| {
             let entry = (leader_term, last.term, last.index);
-            past.acknowledged = past.acknowledged.max(entry);
+            progress.acknowledged = progress.acknowledged.max(entry);
         });
     }
 
-    /// The newest level that a member knew when it was last heard of; 0 if it never told one.
-    pub fn level(&self, member: u64) -> u32 {
-        self.others
+    /// Returns the highest feature level that a peer last reported, or 0 if it never reported one.
+    pub fn feature_level(&self, member: u64) -> u32 {
+        self.peers
             .lock()
             .get(&member)
-            .map_or(0, |past| past.level.1)
+            .map_or(0, |progress| progress.level.1)
     }
 
-    /// Whether a member has acknowledged an entry, or a later one, to the leader of a term.
+    /// Returns whether a peer has acknowledged `index` or a later entry to the leader of `leader_term`.
     pub fn has_acknowledged(&self, member: u64, leader_term: u64, index: u64) -> bool {
-        let others = self.others.lock();
-        others.get(&member).is_some_and(|past| {
-            let (told_to, _, newest) = past.acknowledged;
-            told_to == leader_term && index <= newest
+        let peers = self.peers.lock();
+        peers.get(&member).is_some_and(|progress| {
+            let (ack_term, _, newest) = progress.acknowledged;
+            ack_term == leader_term && index <= newest
         })
     }
 
-    /// A member has voted for this one.
-    pub fn voted(&self, member: u64, term: u64) {
-        self.change(member, |past| past.term = past.term.max(term));
+    /// Records that a peer voted for this member.
+    pub fn record_vote(&self, member: u64, term: u64) {
+        self.change(member, |progress| progress.term = progress.term.max(term));
     }
 
-    /// Forgets removed members: they do not come back.
-    pub fn forget(&self, is_removed: impl Fn(u64) -> bool) {
-        let mut others = self.others.lock();
-        let before = others.len();
-        others.retain(|id, _| !is_removed(*id));
-        if others.len() < before {
+    /// Drops the records of removed members, which never return.
+    pub fn remove_members(&self, is_removed: impl Fn(u64) -> bool) {
+        let mut peers = self.peers.lock();
+        let before = peers.len();
+        peers.retain(|id, _| !is_removed(*id));
+        if peers.len() < before {
             self.version.fetch_add(1, Ordering::AcqRel);
         }
     }
 
-    fn change(&self, member: u64, change: impl FnOnce(&mut Past)) {
-        let mut others = self.others.lock();
-        let past = others.entry(member).or_default();
-        let before = past.clone();
-        change(past);
-        if *past != before {
+    fn change(&self, member: u64, change: impl FnOnce(&mut ProgressRecord)) {
+        let mut peers = self.peers.lock();
+        let progress = peers.entry(member).or_default();
+        let before = progress.clone();
+        change(progress);
+        if *progress != before {
             self.version.fetch_add(1, Ordering::AcqRel);
         }
     }
@@ -251,107 +255,107 @@ impl Memory {
         self.saved.load(Ordering::Acquire) >= self.version.load(Ordering::Acquire)
     }
 
-    /// Asks the worker to save changes soon.
-    pub fn save_soon(&self) {
+    /// Schedules a save if there are unsaved changes.
+    pub fn schedule_save(&self) {
         if !self.is_saved() && self.queue.is_empty() {
-            // A closed queue means that the node ends.
+            // A closed queue means that the node is shutting down.
             let _ = self.queue.push(None);
         }
     }
 
-    /// Returns once everything that is remembered now is on the disk.
-    pub async fn saved(&self) -> io::Result<()> {
+    /// Waits until all current changes are on disk.
+    pub async fn flush(&self) -> io::Result<()> {
         if self.is_saved() {
             return Ok(());
         }
         let (saved, written) = oneshot::channel();
-        let ended = || io::Error::other("the node ends");
+        let ended = || io::Error::other("the node is shutting down");
         self.queue.push(Some(saved)).map_err(|_| ended())?;
         written.await.unwrap_or_else(|_| Err(ended()))
     }
 
-    /// Writes down what changed. Blocks; only the worker calls it.
+    /// Persists the changes. This blocks; only the worker calls it.
     fn save(&self) -> io::Result<()> {
         if self.is_saved() {
             return Ok(());
         }
         let version = self.version.load(Ordering::Acquire);
-        let members: BTreeMap<String, Past> = {
-            let others = self.others.lock();
-            let texts = others
+        let members: BTreeMap<String, ProgressRecord> = {
+            let peers = self.peers.lock();
+            let entries = peers
                 .iter()
-                .map(|(id, past)| (format!("{id:x}"), past.clone()));
-            texts.collect()
+                .map(|(id, progress)| (format!("{id:x}"), progress.clone()));
+            entries.collect()
         };
-        let checksum = sum(&members)?;
-        let mut text = serde_json::to_vec(&Stored { checksum, members })?;
-        let names = tidy(&*self.folder)?;
+        let checksum = compute_checksum(&members)?;
+        let mut text = serde_json::to_vec(&ProgressFile { checksum, members })?;
+        let names = recover_files(&*self.dir)?;
         let spare = if has(&names, SPARE) {
-            self.folder.open(SPARE)?
+            self.dir.open(SPARE)?
         } else {
-            self.folder.create(SPARE)?
+            self.dir.create(SPARE)?
         };
-        // Blanks at the end cover what was there before.
+        // Pad with spaces to overwrite the previous contents.
         let size = usize::try_from(spare.size()?).unwrap_or_default();
         text.resize(text.len().max(size).next_multiple_of(BLOCK), b' ');
         spare.write_synced(0, &text)?;
         let is_first = !has(&names, FILE);
         if !is_first {
-            self.folder.rename(FILE, OLD)?;
+            self.dir.rename(FILE, OLD)?;
         }
-        self.folder.rename(SPARE, FILE)?;
-        self.folder.sync_dir()?;
+        self.dir.rename(SPARE, FILE)?;
+        self.dir.sync_dir()?;
         self.saved.store(version, Ordering::Release);
         if is_first {
-            self.folder.create(SPARE)?.write_synced(0, &text)?;
+            self.dir.create(SPARE)?.write_synced(0, &text)?;
         } else {
-            self.folder.rename(OLD, SPARE)?;
+            self.dir.rename(OLD, SPARE)?;
         }
-        // A name that a power cut brings back must not stand for the file that is written next.
-        self.folder.sync_dir()
+        // Otherwise a power loss could bring back the old name for the file that is written next.
+        self.dir.sync_dir()
     }
 
-    /// No more is written.
+    /// Stops accepting save requests.
     pub fn close(&self) {
         self.queue.close();
     }
 }
 
-/// What a member has itself.
+/// The local member's own progress.
 #[derive(Clone, Copy, Debug)]
-pub struct Own<'a> {
-    /// All its starts, this one included.
-    pub starts: &'a BTreeSet<u64>,
-    /// The term it is in.
+pub struct LocalProgress<'a> {
+    /// All its boot IDs, including the current one.
+    pub boot_ids: &'a BTreeSet<u64>,
+    /// Its current term.
     pub term: u64,
-    /// The newest entry in its log or its state.
+    /// The last entry in its log or state.
     pub last: (u64, u64),
 }
 
-impl Own<'_> {
-    /// What this member lacks of what another one remembers of it, in words.
-    pub fn lacks(&self, remembered: &Remembered) -> Option<String> {
-        if let Some(start) = remembered
-            .starts
+impl LocalProgress<'_> {
+    /// Describes what this member has lost compared with a peer's record of it, if anything.
+    pub fn find_lost_data(&self, recorded: &PeerProgress) -> Option<String> {
+        if let Some(boot_id) = recorded
+            .boot_ids
             .iter()
-            .find(|start| !self.starts.contains(start))
+            .find(|boot_id| !self.boot_ids.contains(boot_id))
         {
             return Some(format!(
-                "it was started before (start {start:016x}), but its data folder knows nothing of that"
+                "it was started before (boot ID {boot_id:016x}), but its data directory has no record of that"
             ));
         }
-        if self.term < remembered.term {
+        if self.term < recorded.term {
             return Some(format!(
-                "it voted in term {}, but its data folder ends in term {}",
-                remembered.term, self.term
+                "it voted in term {}, but its data directory ends in term {}",
+                recorded.term, self.term
             ));
         }
-        let last = remembered.last.unwrap_or_default();
-        let told_to = remembered.leader_term.max(last.term);
-        // A later leader may have had it drop entries that were never committed.
-        if self.last < (last.term, last.index) && self.term <= told_to {
+        let last = recorded.last_log_id.unwrap_or_default();
+        let ack_term = recorded.leader_term.max(last.term);
+        // A later leader may have truncated entries that were never committed.
+        if self.last < (last.term, last.index) && self.term <= ack_term {
             return Some(format!(
-                "it acknowledged entry {} of term {}, but its data folder ends with entry {} of term {}",
+                "it acknowledged entry {} of term {}, but its data directory ends with entry {} of term {}",
                 last.index, last.term, self.last.1, self.last.0
             ));
         }
@@ -359,25 +363,25 @@ impl Own<'_> {
     }
 }
 
-/// Writes down what is remembered.
-pub struct MemoryWorker(pub Arc<Memory>);
+/// Persists a [`PeerProgressStore`] in the background.
+pub struct PeerProgressWorker(pub Arc<PeerProgressStore>);
 
-impl Work for MemoryWorker {
+impl BackgroundWorker for PeerProgressWorker {
     fn step(&mut self) -> bool {
-        let asked = self.0.queue.take();
-        if asked.is_empty() {
+        let requests = self.0.queue.take();
+        if requests.is_empty() {
             return false;
         }
         let saved = self.0.save();
         if let Err(error) = &saved {
             tracing::warn!(
                 %error,
-                "cannot save what other members have; if one of them loses its data now, nobody may notice"
+                "cannot persist peer progress; data loss on another member may go undetected"
             );
         }
-        for waiting in asked.into_iter().flatten() {
+        for waiting in requests.into_iter().flatten() {
             let saved = saved.as_ref().copied();
-            // The caller may be gone.
+            // The caller may have been cancelled.
             let _ = waiting
                 .send(saved.map_err(|error| io::Error::new(error.kind(), error.to_string())));
         }
@@ -399,138 +403,151 @@ mod tests {
 
     use super::*;
 
-    fn of(
-        starts: &[u64],
+    fn progress_of(
+        boot_ids: &[u64],
         term: u64,
         (leader_term, entry_term, index): (u64, u64, u64),
-    ) -> Remembered {
-        Remembered {
-            member: 7,
-            starts: starts.to_vec(),
+    ) -> PeerProgress {
+        PeerProgress {
+            member_id: 7,
+            boot_ids: boot_ids.to_vec(),
             term,
             leader_term,
-            last: (index > 0).then_some(LogId {
+            last_log_id: (index > 0).then_some(LogId {
                 term: entry_term,
                 index,
             }),
-            ..Remembered::default()
+            ..PeerProgress::default()
         }
     }
 
     #[test]
-    fn the_memory_of_peers_survives_a_restart_and_damage_to_it_is_noticed() {
+    fn peer_progress_survives_a_restart_and_corruption_is_detected() {
         let disk = SimFs::new(1);
-        let memory = Arc::new(Memory::open(Arc::new(disk.clone())).unwrap());
-        memory.met(7, &Remembered::default(), &of(&[11], 0, (0, 0, 0)));
-        memory.voted(7, 5);
+        let store = Arc::new(PeerProgressStore::open(Arc::new(disk.clone())).unwrap());
+        store.record_handshake(
+            7,
+            &PeerProgress::default(),
+            &progress_of(&[11], 0, (0, 0, 0)),
+        );
+        store.record_vote(7, 5);
         let last = LogId { term: 4, index: 90 };
-        memory.acknowledged(7, 5, last);
-        memory.save_soon();
-        assert!(MemoryWorker(memory).step());
-        let again = Memory::open(Arc::new(disk.clone())).unwrap();
-        assert_eq!(again.of(7), of(&[11], 5, (5, 4, 90)));
-        assert_eq!(again.all(), [again.of(7)]);
-        assert_eq!(again.of(8), Remembered::default());
+        store.record_ack(7, 5, last);
+        store.schedule_save();
+        assert!(PeerProgressWorker(store).step());
+        let again = PeerProgressStore::open(Arc::new(disk.clone())).unwrap();
+        assert_eq!(again.get(7), progress_of(&[11], 5, (5, 4, 90)));
+        assert_eq!(again.all(), [again.get(7)]);
+        assert_eq!(again.get(8), PeerProgress::default());
         assert!(again.has_acknowledged(7, 5, 90) && !again.has_acknowledged(7, 5, 91));
         assert!(!again.has_acknowledged(7, 6, 90) && !again.has_acknowledged(8, 5, 1));
         let file = disk.open(FILE).unwrap();
         let mut text = vec![0; usize::try_from(file.size().unwrap()).unwrap()];
         file.read_at(0, &mut text).unwrap();
-        let place = text.windows(2).position(|two| two == b"90").unwrap();
-        file.write_at(place as u64, b"91").unwrap();
-        assert!(Memory::open(Arc::new(disk)).is_err());
+        let offset = text.windows(2).position(|two| two == b"90").unwrap();
+        file.write_at(offset as u64, b"91").unwrap();
+        assert!(PeerProgressStore::open(Arc::new(disk)).is_err());
     }
 
     #[test]
-    fn votes_of_others_are_remembered_on_a_full_disk_whatever_a_crash_leaves() {
+    fn peer_votes_are_persisted_on_a_full_disk_across_crashes() {
         let disk = SimFs::new(1);
-        let open = || Memory::open(Arc::new(disk.clone())).unwrap();
-        let memory = open();
-        memory.voted(7, 1);
-        memory.save().unwrap();
+        let open = || PeerProgressStore::open(Arc::new(disk.clone())).unwrap();
+        let store = open();
+        store.record_vote(7, 1);
+        store.save().unwrap();
         let names = disk.list().unwrap();
         let used = names.iter().map(|name| disk.contents(name).unwrap().len());
         disk.set_capacity(Some(used.sum()));
         let mut saved = 1;
         for round in 0..500 {
-            let memory = open();
-            assert!(memory.of(7).term >= saved, "round {round}");
-            saved = memory.of(7).term + 1;
-            memory.voted(7, saved);
-            memory.save().unwrap();
+            let store = open();
+            assert!(store.get(7).term >= saved, "round {round}");
+            saved = store.get(7).term + 1;
+            store.record_vote(7, saved);
+            store.save().unwrap();
             if round % 2 == 1 {
-                // An error has left the next one half done.
+                // An error has left the next save half done.
                 disk.rename(FILE, OLD).unwrap();
                 disk.sync_dir().unwrap();
             }
-            // The power goes at any step of the next one.
-            memory.voted(7, saved + 1);
+            // Power fails at an arbitrary step of the next save.
+            store.record_vote(7, saved + 1);
             disk.cut_power_after(round % 9);
-            let _ = memory.save();
+            let _ = store.save();
             disk.crash();
         }
     }
 
     #[test]
-    fn the_newest_start_of_a_member_replaces_the_starts_that_it_confirmed() {
-        let memory = Memory::open(Arc::new(SimFs::new(1))).unwrap();
-        let meet = |start| memory.met(7, &memory.of(7), &of(&[start], 0, (0, 0, 0)));
-        meet(11);
-        meet(12);
-        assert_eq!(memory.of(7).starts, [12]);
-        // Two copies of a folder were started, and each was met by somebody else.
-        memory.told(&of(&[13], 0, (0, 0, 0)));
-        assert_eq!(memory.of(7).starts, [12, 13]);
-        memory.forget(|id| id == 7);
-        assert_eq!(memory.all(), []);
-    }
-
-    #[test]
-    fn the_last_known_level_of_a_member_is_that_of_its_newest_start() {
-        let disk = SimFs::new(1);
-        let memory = Arc::new(Memory::open(Arc::new(disk.clone())).unwrap());
-        let told = |boot, level| Remembered {
-            boot,
-            level,
-            ..of(&[], 0, (0, 0, 0))
+    fn the_current_boot_id_replaces_the_confirmed_ones() {
+        let store = PeerProgressStore::open(Arc::new(SimFs::new(1))).unwrap();
+        let handshake = |boot_id| {
+            store.record_handshake(7, &store.get(7), &progress_of(&[boot_id], 0, (0, 0, 0)))
         };
-        assert_eq!(memory.level(7), 0);
-        memory.met(7, &memory.of(7), &told(3, 6));
-        // Another member has not heard of that start yet.
-        memory.told(&told(2, 5));
-        assert_eq!((memory.level(7), memory.of(7).level), (6, 6));
-        // It went back to a version from before levels.
-        memory.met(7, &memory.of(7), &told(4, 0));
-        assert_eq!(memory.level(7), 0);
-        memory.met(7, &memory.of(7), &told(5, 6));
-        memory.save_soon();
-        assert!(MemoryWorker(memory).step());
-        let again = Memory::open(Arc::new(disk)).unwrap();
-        assert_eq!(again.level(7), 0, "that is not written down");
+        handshake(11);
+        handshake(12);
+        assert_eq!(store.get(7).boot_ids, [12]);
+        // Two copies of a data directory were started, and each contacted a different peer.
+        store.merge(&progress_of(&[13], 0, (0, 0, 0)));
+        assert_eq!(store.get(7).boot_ids, [12, 13]);
+        store.remove_members(|id| id == 7);
+        assert_eq!(store.all(), []);
     }
 
     #[test]
-    fn a_member_notices_that_it_lost_starts_votes_or_entries() {
-        let starts = BTreeSet::from([11, 12]);
-        let own = Own {
-            starts: &starts,
+    fn the_feature_level_of_a_peer_is_that_of_its_latest_boot() {
+        let disk = SimFs::new(1);
+        let store = Arc::new(PeerProgressStore::open(Arc::new(disk.clone())).unwrap());
+        let report = |boot_count, feature_level| PeerProgress {
+            boot_count,
+            feature_level,
+            ..progress_of(&[], 0, (0, 0, 0))
+        };
+        assert_eq!(store.feature_level(7), 0);
+        store.record_handshake(7, &store.get(7), &report(3, 6));
+        // Another member does not know about that boot yet.
+        store.merge(&report(2, 5));
+        assert_eq!((store.feature_level(7), store.get(7).feature_level), (6, 6));
+        // The peer was downgraded to a version without feature levels.
+        store.record_handshake(7, &store.get(7), &report(4, 0));
+        assert_eq!(store.feature_level(7), 0);
+        store.record_handshake(7, &store.get(7), &report(5, 6));
+        store.schedule_save();
+        assert!(PeerProgressWorker(store).step());
+        let again = PeerProgressStore::open(Arc::new(disk)).unwrap();
+        assert_eq!(
+            again.feature_level(7),
+            0,
+            "the feature level is not persisted"
+        );
+    }
+
+    #[test]
+    fn a_member_detects_lost_boot_ids_votes_or_entries() {
+        let boot_ids = BTreeSet::from([11, 12]);
+        let own = LocalProgress {
+            boot_ids: &boot_ids,
             term: 5,
             last: (4, 90),
         };
-        for sound in [
-            of(&[], 0, (0, 0, 0)),
-            of(&[11, 12], 5, (5, 4, 90)),
-            // A leader of term 5 had it drop what the one of term 4 sent.
-            of(&[11], 4, (4, 4, 95)),
+        for healthy in [
+            progress_of(&[], 0, (0, 0, 0)),
+            progress_of(&[11, 12], 5, (5, 4, 90)),
+            // The leader of term 5 truncated what the leader of term 4 had sent.
+            progress_of(&[11], 4, (4, 4, 95)),
         ] {
-            assert_eq!(own.lacks(&sound), None, "{sound:?}");
+            assert_eq!(own.find_lost_data(&healthy), None, "{healthy:?}");
         }
         for (lost, what) in [
-            (of(&[13], 0, (0, 0, 0)), "knows nothing of that"),
-            (of(&[11], 6, (0, 0, 0)), "it voted in term 6"),
-            (of(&[11], 5, (5, 4, 91)), "it acknowledged entry 91"),
+            (progress_of(&[13], 0, (0, 0, 0)), "has no record of that"),
+            (progress_of(&[11], 6, (0, 0, 0)), "it voted in term 6"),
+            (
+                progress_of(&[11], 5, (5, 4, 91)),
+                "it acknowledged entry 91",
+            ),
         ] {
-            let text = own.lacks(&lost).unwrap();
+            let text = own.find_lost_data(&lost).unwrap();
             assert!(text.contains(what), "{text}");
         }
     }

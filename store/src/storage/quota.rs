@@ -1,117 +1,119 @@
-//! The quota: whether a write still fits into the database, decided without asking the database.
+//! The backend quota: decides whether a write fits in the database without querying the database.
 //!
-//! The size is asked for a few times a second, off the path of a write. Accepted writes that this size may not include
-//! yet count on top, so that no burst between two looks exceeds the quota.
+//! The size is refreshed a few times per second, off the write path. Accepted writes that it may not include yet are
+//! counted in addition, so that a burst between refreshes cannot exceed the quota.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use holdfast_state::StateEngine;
 
-/// How large the database may become, and how large it is.
+/// The size limit and the current size of the database.
 pub struct Quota {
-    /// None: there is no limit.
+    /// `None` means unlimited.
     limit: Option<i64>,
     size: AtomicU64,
     size_in_use: AtomicU64,
-    /// Charges of all writes ever accepted.
-    accepted: AtomicI64,
-    /// Charges of the accepted writes that have their outcome: the next look at the size includes them.
-    settled: Arc<AtomicI64>,
-    /// How far `accepted` may go until the next look.
+    /// The total cost of all writes ever accepted.
+    reserved: AtomicI64,
+    /// The total cost of the completed writes, which the next refresh will include.
+    completed: Arc<AtomicI64>,
+    /// The limit for `reserved` until the next refresh.
     threshold: AtomicI64,
     is_raising: AtomicBool,
 }
 
-/// A write that was accepted; dropped when it has its outcome, whether or not somebody waits for that.
+/// The quota reserved for an accepted write. It is dropped when the write completes, even if its caller was cancelled.
 #[derive(Debug)]
-pub struct Accepted {
-    settled: Arc<AtomicI64>,
+pub struct QuotaReservation {
+    completed: Arc<AtomicI64>,
     charge: i64,
 }
 
-impl Drop for Accepted {
+impl Drop for QuotaReservation {
     fn drop(&mut self) {
         if self.charge > 0 {
-            // The next look that sees this number also finds the write's bytes in the engine.
-            self.settled.fetch_add(self.charge, Ordering::Release);
+            // A refresh that sees this value also sees the write's bytes in the engine.
+            self.completed.fetch_add(self.charge, Ordering::Release);
         }
     }
 }
 
 /// Held by the caller that raises the alarm.
-pub struct Raising<'a>(&'a Quota);
+pub struct AlarmGuard<'a>(&'a Quota);
 
-impl Drop for Raising<'_> {
+impl Drop for AlarmGuard<'_> {
     fn drop(&mut self) {
         self.0.is_raising.store(false, Ordering::Release);
     }
 }
 
 impl Quota {
-    /// A quota of so many bytes; negative for none.
+    /// Creates a quota of `bytes`. A negative value means unlimited.
     pub fn new(bytes: i64) -> Self {
         let limit = (bytes >= 0).then_some(bytes);
         Self {
             limit,
             size: AtomicU64::new(1),
             size_in_use: AtomicU64::new(1),
-            accepted: AtomicI64::new(0),
-            settled: Arc::default(),
+            reserved: AtomicI64::new(0),
+            completed: Arc::default(),
             threshold: AtomicI64::new(limit.unwrap_or(i64::MAX)),
             is_raising: AtomicBool::new(false),
         }
     }
 
-    /// Bytes of the database as of the last look. Never zero: tools divide by it.
+    /// Returns the database size as of the last refresh. It is never zero, because tools divide by it.
     pub fn size(&self) -> u64 {
         self.size.load(Ordering::Relaxed)
     }
 
-    /// Bytes of the database that are in use; never more than [`Quota::size`].
+    /// Returns the bytes in use, which never exceed [`Quota::size`].
     pub fn size_in_use(&self) -> u64 {
         self.size_in_use.load(Ordering::Relaxed).min(self.size())
     }
 
-    /// Reads the size. Called at regular times, and when the size has changed much or much depends on it.
-    pub fn look(&self, engine: &dyn StateEngine) {
-        // Read this first: a write that settles while the size is read may be missing in it, so it still counts on top.
-        let settled = self.settled.load(Ordering::Acquire);
+    /// Reads the database size. Called periodically, after large changes, and before decisions that depend on it.
+    pub fn refresh(&self, engine: &dyn StateEngine) {
+        // Load this first: a write that completes while the size is read may be missing from it, so it must still
+        // count.
+        let completed = self.completed.load(Ordering::Acquire);
         let size = engine.size().max(1);
         self.size.store(size, Ordering::Relaxed);
         let in_use = engine.size_in_use().min(size);
         self.size_in_use.store(in_use, Ordering::Relaxed);
         if let Some(limit) = self.limit {
-            let left = limit.saturating_sub_unsigned(size);
+            let remaining = limit.saturating_sub_unsigned(size);
             self.threshold
-                .store(left.saturating_add(settled), Ordering::Relaxed);
+                .store(remaining.saturating_add(completed), Ordering::Relaxed);
         }
     }
 
-    /// Counts a write of this charge if it fits. The caller keeps the result until the write has its outcome.
-    pub fn accept(&self, charge: u64) -> Option<Accepted> {
+    /// Reserves `charge` bytes if they fit. The caller keeps the reservation until the write completes.
+    pub fn reserve(&self, charge: u64) -> Option<QuotaReservation> {
         let charge = match self.limit {
             Some(_) => i64::try_from(charge).unwrap_or(i64::MAX),
             None => 0,
         };
         if charge > 0 {
-            let before = self.accepted.fetch_add(charge, Ordering::Relaxed);
+            let before = self.reserved.fetch_add(charge, Ordering::Relaxed);
             if before.saturating_add(charge) >= self.threshold.load(Ordering::Relaxed) {
-                self.accepted.fetch_sub(charge, Ordering::Relaxed);
+                self.reserved.fetch_sub(charge, Ordering::Relaxed);
                 return None;
             }
         }
-        Some(Accepted {
-            settled: self.settled.clone(),
+        Some(QuotaReservation {
+            completed: self.completed.clone(),
             charge,
         })
     }
 
-    /// Lets one caller at a time raise the alarm.
-    pub fn raise(&self) -> Option<Raising<'_>> {
+    /// Returns a guard unless another caller is already raising the alarm.
+    pub fn try_raise_alarm(&self) -> Option<AlarmGuard<'_>> {
         let is_free = !self.is_raising.swap(true, Ordering::AcqRel);
-        // Not `then_some`: it would also make a `Raising` that is not used, and dropping that lets the next caller in.
-        is_free.then(|| Raising(self))
+        // Not `then_some`: it would create an `AlarmGuard` eagerly, and dropping that would release the other caller's
+        // claim.
+        is_free.then(|| AlarmGuard(self))
     }
 }
 
@@ -136,33 +138,33 @@ mod tests {
     }
 
     fn fits(quota: &Quota, charge: u64) -> bool {
-        quota.accept(charge).is_some()
+        quota.reserve(charge).is_some()
     }
 
     #[test]
     fn accepted_writes_count_until_the_database_size_includes_them() {
         let quota = Quota::new(1000);
-        quota.look(&engine_of(100));
+        quota.refresh(&engine_of(100));
         assert_eq!((quota.size(), quota.size_in_use()), (100, 100));
-        let first = quota.accept(500).unwrap();
+        let first = quota.reserve(500).unwrap();
         assert!(!fits(&quota, 400), "100 and 500 are taken");
         for _ in 0..3 {
-            // Still on its way, however often somebody looks.
-            quota.look(&engine_of(100));
+            // The write is still in flight, however often the size is refreshed.
+            quota.refresh(&engine_of(100));
             assert!(!fits(&quota, 400));
         }
         drop(first);
-        assert!(!fits(&quota, 400), "nobody looked since");
-        quota.look(&engine_of(600));
+        assert!(!fits(&quota, 400), "the size was not refreshed since");
+        quota.refresh(&engine_of(600));
         assert!(!fits(&quota, 400));
         assert!(fits(&quota, 399));
-        quota.look(&engine_of(100));
+        quota.refresh(&engine_of(100));
         assert!(fits(&quota, 899));
-        assert!(fits(&quota, 0), "what adds nothing always fits");
+        assert!(fits(&quota, 0), "a write that adds nothing always fits");
     }
 
     #[test]
-    fn a_refused_write_costs_nothing() {
+    fn a_rejected_write_reserves_nothing() {
         let quota = Quota::new(1000);
         for _ in 0..100 {
             assert!(!fits(&quota, 1000));
@@ -173,7 +175,7 @@ mod tests {
     #[test]
     fn a_negative_quota_means_no_limit() {
         let quota = Quota::new(-1);
-        quota.look(&engine_of(100));
+        quota.refresh(&engine_of(100));
         assert!(fits(&quota, u64::MAX) && fits(&quota, u64::MAX));
         assert_eq!(quota.size(), 100);
     }
@@ -181,10 +183,10 @@ mod tests {
     #[test]
     fn only_one_caller_at_a_time_raises_the_alarm() {
         let quota = Quota::new(0);
-        let raising = quota.raise();
+        let raising = quota.try_raise_alarm();
         assert!(raising.is_some());
-        assert!(quota.raise().is_none() && quota.raise().is_none());
+        assert!(quota.try_raise_alarm().is_none() && quota.try_raise_alarm().is_none());
         drop(raising);
-        assert!(quota.raise().is_some());
+        assert!(quota.try_raise_alarm().is_some());
     }
 }

@@ -1,9 +1,9 @@
-//! The scrub: reads everything on disk again and again, slowly, so that damage is found before it is needed.
+//! The scrub: periodically reads all data on disk at a limited rate, to find corruption before the data is needed.
 //!
-//! It reads every block of the database's tables and every record of the log's closed segments, and checks each against
-//! its checksum. On damage the node stops: its answers could be wrong, and another copy is needed. The scrub does not
-//! check blocks and files that are cached in memory. Filters and properties of tables are checked only when they are
-//! used, and data below a deleted range only when a compaction reads it.
+//! It verifies the checksum of every block in the database's tables and of every record in the closed WAL segments. On
+//! corruption the node stops, because its responses could be wrong and it needs another copy. Blocks and files that are
+//! cached in memory are not verified. Table filters and properties are verified only when they are used, and data under
+//! a range tombstone only when a compaction reads it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,64 +14,64 @@ use holdfast_state::wal::{Wal, WalPosition};
 use parking_lot::{Condvar, Mutex};
 
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, Work};
+use crate::runtime::{BackgroundWorker, Clock};
 use crate::types::error_chain;
 
-/// How long it rests when it has read everything.
-const PAUSE: Duration = Duration::from_secs(60 * 60);
-/// How many bytes are read in one go: so few that nothing waits for long behind them.
-const SLICE: usize = 1 << 20;
+/// The delay between passes.
+const PASS_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// The bytes read per step. This is small, so that other I/O is not delayed for long.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// Ends the scrub.
+/// Stops the scrub.
 #[derive(Clone, Default)]
-pub struct Closer(Arc<Closing>);
+pub(crate) struct ScrubHandle(Arc<CloseSignal>);
 
 #[derive(Default)]
-struct Closing {
+struct CloseSignal {
     is_closed: Mutex<bool>,
     closed: Condvar,
 }
 
-impl Closer {
-    /// Ends the scrub after its current slice.
-    pub fn close(&self) {
+impl ScrubHandle {
+    /// Stops the scrub after its current chunk.
+    pub(crate) fn close(&self) {
         *self.0.is_closed.lock() = true;
         self.0.closed.notify_all();
     }
 }
 
 /// Where the scrub continues.
-enum Place {
+enum Position {
     Engine(VerifyFrom),
     Wal(WalPosition),
 }
 
-/// The worker.
-pub struct Scrub {
+/// The scrub worker.
+pub(crate) struct Scrub {
     on_corruption: Box<dyn Fn(String) + Send>,
     engine: Arc<dyn StateEngine>,
     log: Wal,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
-    /// Bytes a second.
+    /// Bytes per second.
     rate: u64,
-    place: Place,
-    /// When the next slice may be read.
+    position: Position,
+    /// When the next chunk may be read.
     due: Duration,
-    closing: Closer,
+    handle: ScrubHandle,
 }
 
 impl Scrub {
-    /// A worker that begins at once, and the [`Closer`] that ends it.
-    pub fn new(
+    /// Returns a worker that starts immediately, and the [`ScrubHandle`] that stops it.
+    pub(crate) fn new(
         engine: Arc<dyn StateEngine>,
         log: Wal,
         metrics: Arc<Metrics>,
         clock: Arc<dyn Clock>,
         rate: u64,
         on_corruption: Box<dyn Fn(String) + Send>,
-    ) -> (Self, Closer) {
-        let closing = Closer::default();
+    ) -> (Self, ScrubHandle) {
+        let handle = ScrubHandle::default();
         let scrub = Self {
             engine,
             metrics,
@@ -80,30 +80,30 @@ impl Scrub {
             due: clock.now(),
             clock,
             rate: rate.max(1),
-            place: Place::Engine(VerifyFrom::default()),
-            closing: closing.clone(),
+            position: Position::Engine(VerifyFrom::default()),
+            handle: handle.clone(),
         };
-        (scrub, closing)
+        (scrub, handle)
     }
 
-    /// Reads a slice and moves on. Returns how many bytes it read, and whether this slice was the last one.
-    fn slice(&mut self) -> Result<(u64, bool), String> {
-        Ok(match &self.place {
-            Place::Engine(from) => {
-                let verified = self.engine.verify(from, SLICE as u64);
+    /// Verifies the next chunk. Returns the bytes read, and whether the pass is complete.
+    fn verify_chunk(&mut self) -> Result<(u64, bool), String> {
+        Ok(match &self.position {
+            Position::Engine(from) => {
+                let verified = self.engine.verify(from, CHUNK_BYTES as u64);
                 let verified = verified.map_err(|error| error_chain(&error))?;
-                self.place = match verified.next {
-                    Some(next) => Place::Engine(next),
-                    None => Place::Wal(WalPosition::default()),
+                self.position = match verified.next {
+                    Some(next) => Position::Engine(next),
+                    None => Position::Wal(WalPosition::default()),
                 };
                 (verified.bytes, false)
             }
-            Place::Wal(from) => {
-                let verified = self.log.verify(*from, SLICE);
+            Position::Wal(from) => {
+                let verified = self.log.verify(*from, CHUNK_BYTES);
                 let verified = verified.map_err(|error| error_chain(&error))?;
-                self.place = match verified.next {
-                    Some(next) => Place::Wal(next),
-                    None => Place::Engine(VerifyFrom::default()),
+                self.position = match verified.next {
+                    Some(next) => Position::Wal(next),
+                    None => Position::Engine(VerifyFrom::default()),
                 };
                 (verified.bytes, verified.next.is_none())
             }
@@ -115,43 +115,43 @@ impl Scrub {
     }
 
     fn is_closed(&self) -> bool {
-        *self.closing.0.is_closed.lock()
+        *self.handle.0.is_closed.lock()
     }
 }
 
-impl Work for Scrub {
+impl BackgroundWorker for Scrub {
     fn step(&mut self) -> bool {
         if self.is_closed() || !self.is_due() {
             return false;
         }
-        match self.slice() {
+        match self.verify_chunk() {
             Ok((bytes, is_last)) => {
                 self.metrics.scrub_bytes.inc_by(bytes);
-                let mut rest = Duration::from_micros(bytes.saturating_mul(1_000_000) / self.rate);
+                let mut delay = Duration::from_micros(bytes.saturating_mul(1_000_000) / self.rate);
                 if is_last {
                     self.metrics.scrub_passes.inc();
                     let seconds = self.clock.wall_ms() / 1000;
                     crate::metrics::set(&self.metrics.scrub_last_pass, seconds);
-                    rest = PAUSE;
+                    delay = PASS_INTERVAL;
                 }
-                self.due = self.clock.now() + rest;
+                self.due = self.clock.now() + delay;
             }
             Err(reason) => {
                 (self.on_corruption)(format!("the scrub: {reason}"));
-                self.closing.close();
+                self.handle.close();
             }
         }
         true
     }
 
     fn wait(&mut self) -> bool {
-        let mut is_closed = self.closing.0.is_closed.lock();
+        let mut is_closed = self.handle.0.is_closed.lock();
         while !*is_closed {
-            let left = self.due.saturating_sub(self.clock.now());
-            if left.is_zero() {
+            let remaining = self.due.saturating_sub(self.clock.now());
+            if remaining.is_zero() {
                 return true;
             }
-            self.closing.0.closed.wait_for(&mut is_closed, left);
+            self.handle.0.closed.wait_for(&mut is_closed, remaining);
         }
         false
     }

@@ -1,4 +1,5 @@
-//! Whether a write is accepted, and whether this member should lead, by room in the database and by the disk's state.
+//! Decides, from the quota and the state of the disk, whether a write is accepted and whether the leader should step
+//! down.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,49 +8,49 @@ use holdfast_proto::command::command::Op;
 use holdfast_state::StateEngine;
 use holdfast_state::cluster::alarms::cost as charge;
 
-use super::disk_monitor::{DiskSpace, Level};
-use super::fsync_latency::SyncPace;
-use super::quota::{Accepted, Quota};
+use super::disk_monitor::{DiskSpace, SpaceLevel};
+use super::fsync_latency::FsyncLatency;
+use super::quota::{Quota, QuotaReservation};
 
-/// Decides about writes before they are proposed.
-pub struct Admission {
-    /// Room in the database.
+/// Checks writes before they are proposed.
+pub struct WriteGate {
+    /// The backend quota.
     pub quota: Quota,
-    /// Room on the disk.
+    /// The free disk space.
     pub space: Arc<DiskSpace>,
-    /// How long the log's syncs take.
-    pub pace: SyncPace,
+    /// The WAL fsync latency.
+    pub fsync_latency: FsyncLatency,
 }
 
 /// Whether a write is accepted.
 #[derive(Debug)]
-pub enum Verdict {
-    /// It is accepted. The caller keeps the value until the write has its outcome, so that the quota counts it.
-    Welcome(Accepted),
-    /// The disk has no room. Writes are accepted again as soon as it has.
+pub enum WriteDecision {
+    /// The write is accepted. The caller keeps the reservation until the write completes.
+    Accepted(QuotaReservation),
+    /// The disk is full. Writes are accepted again as soon as there is space.
     DiskFull,
-    /// The database has no room: the alarm must be raised.
+    /// The quota is exceeded, and the NOSPACE alarm must be raised.
     OverQuota,
 }
 
-impl Default for Admission {
+impl Default for WriteGate {
     /// Accepts every write.
     fn default() -> Self {
         Self {
             quota: Quota::new(-1),
             space: Arc::default(),
-            pace: SyncPace::new(Duration::MAX),
+            fsync_latency: FsyncLatency::new(Duration::MAX),
         }
     }
 }
 
-impl Admission {
-    /// Whether the disk has room for a write.
+impl WriteGate {
+    /// Returns whether the disk has space for a write.
     pub fn has_space_for(&self, op: &Op) -> bool {
         match self.space.level() {
-            Level::Enough => true,
-            Level::Low => charge(op) == 0,
-            Level::Exhausted => match op {
+            SpaceLevel::Sufficient => true,
+            SpaceLevel::Low => charge(op) == 0,
+            SpaceLevel::Exhausted => match op {
                 Op::Put(_)
                 | Op::NextPut(_)
                 | Op::DeleteRange(_)
@@ -59,46 +60,48 @@ impl Admission {
                 | Op::LeaseRevoke(_)
                 | Op::LeaseCheckpoints(_)
                 | Op::LeaseExpiry(_) => false,
-                // These need only a few bytes, and may help to make room.
-                Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) | Op::Login(_) => true,
+                // These need only a few bytes, and may help to free space.
+                Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) | Op::Authenticate(_) => {
+                    true
+                }
             },
         }
     }
 
-    /// Why another member should lead, if this one's disk is full or slow.
-    pub fn unfit_to_lead(&self, now: Duration) -> Option<&'static str> {
-        if self.space.level() != Level::Enough {
+    /// Returns why this member should not lead, if its disk is full or slow.
+    pub fn step_down_reason(&self, now: Duration) -> Option<&'static str> {
+        if self.space.level() != SpaceLevel::Sufficient {
             Some("its disk is full")
-        } else if self.pace.is_slow(now) {
-            Some("syncs of its disk take longer than an election")
+        } else if self.fsync_latency.is_slow(now) {
+            Some("its fsyncs take longer than the election timeout")
         } else {
             None
         }
     }
 
-    /// Judges a write. `is_alarm_on` says whether this member has raised the alarm already. If so, the size of the
-    /// database is not read again: it would change nothing.
-    pub fn judge(
+    /// Checks a write. `is_alarm_on` returns whether this member has already raised the alarm, in which case refreshing
+    /// the database size would change nothing.
+    pub fn check(
         &self,
         op: &Op,
         engine: &dyn StateEngine,
         is_alarm_on: impl FnOnce() -> bool,
-    ) -> Verdict {
+    ) -> WriteDecision {
         if !self.has_space_for(op) {
-            return Verdict::DiskFull;
+            return WriteDecision::DiskFull;
         }
         let charge = charge(op);
-        if let Some(accepted) = self.quota.accept(charge) {
-            return Verdict::Welcome(accepted);
+        if let Some(accepted) = self.quota.reserve(charge) {
+            return WriteDecision::Accepted(accepted);
         }
         if !is_alarm_on() {
-            // The alarm stays on until somebody clears it. So read the size again before raising it.
-            self.quota.look(engine);
-            if let Some(accepted) = self.quota.accept(charge) {
-                return Verdict::Welcome(accepted);
+            // The alarm stays active until it is disarmed, so refresh the size before raising it.
+            self.quota.refresh(engine);
+            if let Some(accepted) = self.quota.reserve(charge) {
+                return WriteDecision::Accepted(accepted);
             }
         }
-        Verdict::OverQuota
+        WriteDecision::OverQuota
     }
 }
 
@@ -131,28 +134,28 @@ mod tests {
             |value| value.resize(9_000, 0),
         );
         engine.write(&batch).unwrap();
-        let admission = Admission {
+        let write_gate = WriteGate {
             quota: Quota::new(10_000),
-            ..Admission::default()
+            ..WriteGate::default()
         };
-        admission.quota.look(&engine);
-        let judge = |is_on| admission.judge(&put(2_000), &engine, || is_on);
-        assert!(matches!(judge(false), Verdict::OverQuota));
+        write_gate.quota.refresh(&engine);
+        let check = |is_on| write_gate.check(&put(2_000), &engine, || is_on);
+        assert!(matches!(check(false), WriteDecision::OverQuota));
         let mut batch = Batch::default();
         batch.delete(Family::Kv, |key| key.push(1));
         engine.write(&batch).unwrap();
         assert!(
-            matches!(judge(true), Verdict::OverQuota),
-            "nobody looked since"
+            matches!(check(true), WriteDecision::OverQuota),
+            "the size was not refreshed since"
         );
-        assert!(matches!(judge(false), Verdict::Welcome(_)));
+        assert!(matches!(check(false), WriteDecision::Accepted(_)));
     }
 
     #[test]
-    fn a_full_disk_refuses_writes_that_fit_the_quota() {
+    fn a_full_disk_rejects_writes_that_fit_the_quota() {
         let engine = MemoryEngine::new();
-        let admission = Admission::default();
-        let judge = |op: &Op| admission.judge(op, &engine, || false);
+        let write_gate = WriteGate::default();
+        let check = |op: &Op| write_gate.check(op, &engine, || false);
         let ops = [
             put(1),
             Op::DeleteRange(DeleteRangeRequest::default()),
@@ -162,13 +165,13 @@ mod tests {
         ];
         assert!(
             ops.iter()
-                .all(|op| matches!(judge(op), Verdict::Welcome(_)))
+                .all(|op| matches!(check(op), WriteDecision::Accepted(_)))
         );
-        let met = admission.space.meet();
-        let refused = ops
+        let guard = write_gate.space.report_full();
+        let rejected = ops
             .each_ref()
-            .map(|op| matches!(judge(op), Verdict::DiskFull));
-        assert_eq!(refused, [true, true, true, false, false]);
-        drop(met);
+            .map(|op| matches!(check(op), WriteDecision::DiskFull));
+        assert_eq!(rejected, [true, true, true, false, false]);
+        drop(guard);
     }
 }

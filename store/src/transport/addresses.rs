@@ -1,46 +1,46 @@
-//! Where each member is reached: first as the flags of the first start say, then as the table of members says.
+//! The peer URLs of each member: initially from the bootstrap flags, and later from the member table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_proto::etcd::etcdserverpb::Member;
 use parking_lot::RwLock;
 
-/// How many members are remembered that only others know. A member that answers wrongly must not fill the memory.
-const INTRODUCED: usize = 1000;
+/// The maximum number of members learned from peers, so that a faulty peer cannot exhaust memory.
+const MAX_DISCOVERED: usize = 1000;
 
-/// The members and their peer addresses.
+/// The members and their peer URLs.
 #[derive(Default)]
-pub struct Addresses {
+pub(crate) struct PeerAddresses {
     members: RwLock<BTreeMap<u64, Member>>,
     removed: RwLock<BTreeSet<u64>>,
-    /// Peer addresses that this member has only heard of. Its own data say nothing of them yet.
-    introduced: RwLock<BTreeMap<u64, Vec<String>>>,
+    /// Peer URLs learned from other members, which the local member table may not have yet.
+    discovered: RwLock<BTreeMap<u64, Vec<String>>>,
 }
 
-impl Addresses {
-    /// The members as given at the start.
-    pub fn new(members: impl IntoIterator<Item = Member>) -> Self {
+impl PeerAddresses {
+    /// Creates the table from the initial members.
+    pub(crate) fn new(members: impl IntoIterator<Item = Member>) -> Self {
         let addresses = Self::default();
         let members: Vec<Member> = members.into_iter().collect();
         addresses.set(members.clone(), []);
-        addresses.introduce(members);
+        addresses.add_discovered(members);
         addresses
     }
 
-    /// Remembers where members are that others know.
-    pub fn introduce(&self, members: impl IntoIterator<Item = Member>) {
-        let mut introduced = self.introduced.write();
-        for member in members.into_iter().take(INTRODUCED) {
-            if introduced.len() >= INTRODUCED {
-                introduced.clear();
+    /// Records peer URLs learned from other members.
+    pub(crate) fn add_discovered(&self, members: impl IntoIterator<Item = Member>) {
+        let mut discovered = self.discovered.write();
+        for member in members.into_iter().take(MAX_DISCOVERED) {
+            if discovered.len() >= MAX_DISCOVERED {
+                discovered.clear();
             }
-            introduced.insert(member.id, member.peer_urls);
+            discovered.insert(member.id, member.peer_urls);
         }
     }
 
-    /// Takes the present members, and the ids of removed ones. Addresses of removed members are kept: raft speaks to
-    /// them until it has dropped them.
-    pub fn set(
+    /// Sets the current members and the IDs of removed ones. The URLs of removed members are kept, because Raft
+    /// replicates to them until they leave its configuration.
+    pub(crate) fn set(
         &self,
         members: impl IntoIterator<Item = Member>,
         removed: impl IntoIterator<Item = u64>,
@@ -49,51 +49,54 @@ impl Addresses {
         let members = members.into_iter().map(|member| (member.id, member));
         let members: BTreeMap<u64, Member> = members.collect();
         let mut known = self.members.write();
-        // An address that the table changes now counts more than what others have told before.
+        // A URL that changes in the member table takes precedence over one that was discovered earlier.
         let is_changed = |new: &Member| {
             let old = known.get(&new.id);
             old.is_none_or(|old| old.peer_urls != new.peer_urls)
         };
-        let mut introduced = self.introduced.write();
-        introduced.retain(|id, _| !members.get(id).is_some_and(is_changed));
+        let mut discovered = self.discovered.write();
+        discovered.retain(|id, _| !members.get(id).is_some_and(is_changed));
         known.retain(|id, _| removed.contains(id));
         known.extend(members);
         *self.removed.write() = removed;
     }
 
-    /// Whether a member was removed.
-    pub fn has_removed(&self, member: u64) -> bool {
+    /// Returns whether a member was removed.
+    pub(crate) fn is_removed(&self, member: u64) -> bool {
         self.removed.read().contains(&member)
     }
 
-    /// The peer addresses of a member; none if nobody has told of it.
-    pub fn of(&self, member: u64) -> Vec<String> {
+    /// Returns a member's peer URLs, which are empty if it is unknown.
+    pub(crate) fn peer_urls(&self, member: u64) -> Vec<String> {
         if let Some(member) = self.members.read().get(&member) {
             return member.peer_urls.clone();
         }
-        let introduced = self.introduced.read();
-        introduced.get(&member).cloned().unwrap_or_default()
+        let discovered = self.discovered.read();
+        discovered.get(&member).cloned().unwrap_or_default()
     }
 
-    /// The same, and the addresses that others have told: a member that was away knows only old ones itself.
-    pub fn all_of(&self, member: u64) -> Vec<String> {
-        let mut urls = self.of(member);
-        let introduced = self.introduced.read();
-        urls.extend(introduced.get(&member).into_iter().flatten().cloned());
+    /// Like [`Self::peer_urls`], but includes discovered URLs, because a member that was offline may have only stale
+    /// ones.
+    pub(crate) fn all_peer_urls(&self, member: u64) -> Vec<String> {
+        let mut urls = self.peer_urls(member);
+        let discovered = self.discovered.read();
+        urls.extend(discovered.get(&member).into_iter().flatten().cloned());
         urls.sort();
         urls.dedup();
         urls
     }
 
-    /// All present members, by id.
-    pub fn all(&self) -> Vec<Member> {
+    /// Returns all current members, sorted by ID.
+    pub(crate) fn members(&self) -> Vec<Member> {
         let members = self.members.read();
-        let there = members.values().filter(|one| !self.has_removed(one.id));
-        there.cloned().collect()
+        let current = members
+            .values()
+            .filter(|member| !self.is_removed(member.id));
+        current.cloned().collect()
     }
 
-    /// Whether a member is known.
-    pub fn knows(&self, member: u64) -> bool {
-        self.members.read().contains_key(&member) && !self.has_removed(member)
+    /// Returns whether the ID belongs to a current member.
+    pub(crate) fn contains(&self, member: u64) -> bool {
+        self.members.read().contains_key(&member) && !self.is_removed(member)
     }
 }

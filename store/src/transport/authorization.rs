@@ -1,8 +1,9 @@
-//! What a caller on the peer port may do, by its standing in the cluster.
+//! Authorizes requests on the peer port by the caller's membership status.
 //!
-//! A removed member keeps its certificate, so it is refused by its id: at every call, and at every message of a stream that
-//! is already open. There are two exceptions, and both have ended when `member remove` is acknowledged: it may finish the
-//! term that it leads, and it may take part in Raft while the remaining voters are no quorum without it.
+//! A removed member keeps its certificate, so it is rejected by its ID, on every RPC and on every message of an open
+//! stream. There are two exceptions, and both have ended by the time `member remove` is acknowledged: it may finish a
+//! term in which it is the leader, and it may participate in Raft while the remaining voters cannot form a quorum
+//! without it.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -10,107 +11,108 @@ use std::sync::Arc;
 use futures_util::{FutureExt as _, StreamExt as _};
 use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
-    HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply,
-    ReadIndexRequest, SnapshotReply, SnapshotRequest, TransferLeaderReply, TransferLeaderRequest,
-    Vote, VoteReply, VoteRequest,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
+    LeasesResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
+    TransferLeaderRequest, TransferLeaderResponse, Vote, VoteRequest, VoteResponse,
 };
 
-use super::handshake::Myself;
-use super::{Answers, LinkError, Peer, Requests};
+use super::handshake::LocalMember;
+use super::{Peer, PeerError, RequestStream, ResponseStream};
 
-/// A caller's standing, as far as this member has applied the log.
+/// A caller's membership status as of this member's applied index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum MembershipStatus {
     /// It was not removed.
     Current,
-    /// It was removed, but Raft's configuration cannot drop it without its vote.
+    /// It was removed, but its vote is needed to commit the configuration change.
     NeededForQuorum,
-    /// It was removed, and this member still follows it in this term.
+    /// It was removed, but is still this member's leader in the given term.
     Leading(u64),
     /// It was removed.
     Removed,
 }
 
-/// What a request does.
+/// The class of a request.
 #[derive(Clone, Copy)]
 enum Action {
     Handshake,
-    /// Acts as the leader that this vote names.
+    /// Acts as the leader that the vote names.
     Lead(Option<Vote>),
-    /// Stands for election, or replaces the state.
+    /// Requests a vote, or sends a snapshot.
     Consensus,
-    /// Works for a client of the caller.
+    /// Acts on behalf of one of the caller's clients.
     Serve,
 }
 
-/// This member, as one caller may use it.
+/// Wraps the local peer, and authorizes each request of one caller.
 #[derive(Clone)]
 pub(super) struct Authorized {
     pub(super) caller: u64,
     pub(super) local: Arc<dyn Peer>,
-    pub(super) myself: Arc<dyn Myself>,
+    pub(super) local_member: Arc<dyn LocalMember>,
 }
 
 impl Authorized {
     fn allows(&self, action: Action) -> bool {
-        match (self.myself.standing_of(self.caller), action) {
-            (Standing::Current, _) => true,
-            (Standing::Removed, _) | (_, Action::Serve) => false,
-            (Standing::NeededForQuorum, _) | (Standing::Leading(_), Action::Handshake) => true,
-            (Standing::Leading(term), Action::Lead(vote)) => {
+        match (self.local_member.status_of(self.caller), action) {
+            (MembershipStatus::Current, _) => true,
+            (MembershipStatus::Removed, _) | (_, Action::Serve) => false,
+            (MembershipStatus::NeededForQuorum, _)
+            | (MembershipStatus::Leading(_), Action::Handshake) => true,
+            (MembershipStatus::Leading(term), Action::Lead(vote)) => {
                 vote.is_some_and(|vote| vote.term == term && vote.voted_for == self.caller)
             }
-            (Standing::Leading(_), Action::Consensus) => false,
+            (MembershipStatus::Leading(_), Action::Consensus) => false,
         }
     }
 
     fn call<T: Send + 'static>(
         &self,
         is_allowed: bool,
-        call: impl FnOnce(&dyn Peer) -> BoxFuture<Result<T, LinkError>>,
-    ) -> BoxFuture<Result<T, LinkError>> {
+        call: impl FnOnce(&dyn Peer) -> BoxFuture<Result<T, PeerError>>,
+    ) -> BoxFuture<Result<T, PeerError>> {
         if is_allowed {
             call(&*self.local)
         } else {
-            ready(Err(LinkError::Removed(self.caller))).boxed()
+            ready(Err(PeerError::Removed(self.caller))).boxed()
         }
     }
 
     /// Ends a stream at the first request that is not allowed.
     fn while_allowed<T: Send + 'static>(
         &self,
-        requests: Requests<T>,
+        requests: RequestStream<T>,
         action: fn(&T) -> Action,
-    ) -> Requests<T> {
+    ) -> RequestStream<T> {
         let this = self.clone();
         Box::pin(requests.take_while(move |request| ready(this.allows(action(request)))))
     }
 }
 
 impl Peer for Authorized {
-    fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
         self.call(self.allows(Action::Handshake), |local| local.hello(request))
     }
 
     fn append(
         &self,
-        requests: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
         let requests = self.while_allowed(requests, |request| Action::Lead(request.vote));
         self.call(self.allows(Action::Handshake), |local| {
             local.append(requests)
         })
     }
 
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
         self.call(self.allows(Action::Consensus), |local| local.vote(request))
     }
 
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
         self.call(self.allows(Action::Lead(request.vote)), |local| {
             local.transfer_leader(request)
         })
@@ -119,36 +121,36 @@ impl Peer for Authorized {
     fn read_index(
         &self,
         request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.call(self.allows(Action::Serve), |local| {
             local.read_index(request)
         })
     }
 
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
+    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
         self.call(self.allows(Action::Serve), |local| local.hash(request))
     }
 
-    fn health(&self, request: HealthRequest) -> BoxFuture<Result<HealthReply, LinkError>> {
+    fn health(&self, request: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
         self.call(self.allows(Action::Serve), |local| local.health(request))
     }
 
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
+    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
         self.call(self.allows(Action::Serve), |local| local.leases(request))
     }
 
     fn forward(
         &self,
-        requests: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>> {
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
         let requests = self.while_allowed(requests, |_| Action::Serve);
         self.call(self.allows(Action::Serve), |local| local.forward(requests))
     }
 
     fn snapshot(
         &self,
-        requests: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
         let requests = self.while_allowed(requests, |_| Action::Consensus);
         self.call(self.allows(Action::Consensus), |local| {
             local.snapshot(requests)

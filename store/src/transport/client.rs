@@ -1,4 +1,4 @@
-//! Links to other members over gRPC: a connection for each link, kept up for as long as somebody holds it.
+//! The gRPC peer client. Each link has its own connection, which is maintained until the link is dropped.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,10 +13,11 @@ use holdfast_net::dialer::{Channel, Connection, Connector};
 use holdfast_net::{BoxFuture, dialer};
 use holdfast_proto::peer::peer_client::PeerClient;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
-    HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, MembersReply,
-    MembersRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply, SnapshotRequest,
-    TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
+    LeasesResponse, MembersRequest, MembersResponse, ReadIndexRequest, ReadIndexResponse,
+    SnapshotRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter};
@@ -24,40 +25,42 @@ use tokio::sync::watch;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
-use super::addresses::Addresses;
-use super::handshake::Greeter;
-use super::server::{CLUSTER, FROM, MAX_MESSAGE, REMOVED, TO};
-use super::{Answers, LinkError, Peer, Requests, Transport};
+use super::addresses::PeerAddresses;
+use super::handshake::Handshaker;
+use super::server::{
+    CLUSTER_HEADER, FROM_HEADER, MAX_MESSAGE_BYTES, MEMBER_REMOVED_CODE, TO_HEADER,
+};
+use super::{Peer, PeerError, RequestStream, ResponseStream, Transport};
 use crate::metrics::Metrics;
 
-/// Pause between two tries to connect: the first and the longest.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The initial and maximum backoff between connection attempts.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
-/// A peer that is back within this time, or is only starting, is not worth a line in the log.
-const QUIET: Duration = Duration::from_secs(2);
+/// No warning is logged for a peer that reconnects, or finishes starting, within this time.
+const WARNING_DELAY: Duration = Duration::from_secs(2);
 
-/// How long a call waits for the connection to be up.
-const UP: Duration = Duration::from_millis(500);
+/// How long an RPC waits for the connection to be established.
+const CONNECT_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The member that calls others, and how long it waits for them.
+/// The identity and timeout with which this member calls its peers.
 #[derive(Clone, Copy, Debug)]
-pub struct Speaker {
-    /// The cluster.
+pub(crate) struct PeerClientConfig {
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// This member.
+    /// The local member ID.
     pub member_id: u64,
-    /// A peer that is silent for this long is taken for gone, and a try to connect may take as long.
-    pub patience: Duration,
+    /// The connect timeout, and how long a peer may be silent before its connection is considered dead.
+    pub timeout: Duration,
 }
 
 struct Shared {
-    speaker: Speaker,
-    addresses: Arc<Addresses>,
-    greeter: Arc<Greeter>,
+    config: PeerClientConfig,
+    addresses: Arc<PeerAddresses>,
+    handshaker: Arc<Handshaker>,
     metrics: Arc<Metrics>,
     connector: Arc<dyn Connector>,
-    /// For each member, since when a connection to it has been up. Every connection that is up holds the value.
+    /// The time since which each member has been connected. Every live connection holds a strong reference.
     connected_since: Mutex<BTreeMap<u64, Weak<Instant>>>,
 }
 
@@ -65,12 +68,16 @@ impl Shared {
     fn request<T>(&self, to: u64, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let headers = request.metadata_mut();
-        let Speaker {
+        let PeerClientConfig {
             cluster_id,
             member_id,
             ..
-        } = self.speaker;
-        for (name, id) in [(CLUSTER, cluster_id), (FROM, member_id), (TO, to)] {
+        } = self.config;
+        for (name, id) in [
+            (CLUSTER_HEADER, cluster_id),
+            (FROM_HEADER, member_id),
+            (TO_HEADER, to),
+        ] {
             if let Ok(value) = AsciiMetadataValue::try_from(format!("{id:x}")) {
                 headers.insert(name, value);
             }
@@ -78,7 +85,7 @@ impl Shared {
         request
     }
 
-    /// Counts a member as connected for as long as the result is held.
+    /// Marks a member as connected for as long as the returned value is held.
     fn hold_connected(&self, to: u64) -> Arc<Instant> {
         let mut all = self.connected_since.lock();
         let since = all.get(&to).and_then(Weak::upgrade);
@@ -87,60 +94,60 @@ impl Shared {
         since
     }
 
-    /// Makes a connection to a member, and greets it.
+    /// Connects to a member, and performs the handshake.
     async fn connect(&self, to: u64, url: &str) -> io::Result<(Channel, Connection)> {
-        let patience = self.speaker.patience;
-        let (channel, mut connection) = dialer::open(&*self.connector, url, patience).await?;
+        let timeout = self.config.timeout;
+        let (channel, mut connection) = dialer::open(&*self.connector, url, timeout).await?;
         let sent = self
             .metrics
             .peer_sent_bytes
             .with_label_values(&[&format!("{to:x}")]);
-        let channel = channel.counting(sent);
-        let refused = |error: LinkError| io::Error::other(error.to_string());
-        let greeting = self.greeter.greet(to).map_err(refused)?;
+        let channel = channel.with_sent_counter(sent);
+        let rejected = |error: PeerError| io::Error::other(error.to_string());
+        let handshake = self.handshaker.begin(to).map_err(rejected)?;
         let mut client = PeerClient::new(channel.clone());
-        let hello = client.hello(self.request(to, greeting.request()));
-        let hello = tokio::time::timeout(patience, hello);
-        let answer = tokio::select! {
+        let hello = client.hello(self.request(to, handshake.request()));
+        let hello = tokio::time::timeout(timeout, hello);
+        let response = tokio::select! {
             biased;
             reason = &mut connection => return Err(reason),
-            answer = hello => answer.map_err(|_| io::ErrorKind::TimedOut)?,
+            response = hello => response.map_err(|_| io::ErrorKind::TimedOut)?,
         };
-        let answer = match answer {
-            Ok(answer) => answer.into_inner(),
+        let response = match response {
+            Ok(response) => response.into_inner(),
             Err(status) => {
-                if status.code() == REMOVED {
-                    greeting.refused_for_removal();
+                if status.code() == MEMBER_REMOVED_CODE {
+                    handshake.rejected_as_removed();
                 }
                 return Err(io::Error::other(status.message().to_owned()));
             }
         };
-        let answered = self.greeter.answered(greeting, answer);
-        answered.await.map_err(refused)?;
+        let result = self.handshaker.finish(handshake, response);
+        result.await.map_err(rejected)?;
         Ok((channel, connection))
     }
 }
 
-/// Reaches the other members over gRPC. To be used on one tokio runtime.
-pub struct Grpc {
+/// The gRPC transport. It must be used on a single tokio runtime.
+pub(crate) struct GrpcTransport {
     shared: Arc<Shared>,
     controls: Mutex<BTreeMap<u64, Arc<Link>>>,
 }
 
-impl Grpc {
-    /// The way to the members that `addresses` knows.
-    pub fn new(
-        speaker: Speaker,
-        addresses: Arc<Addresses>,
-        greeter: Arc<Greeter>,
+impl GrpcTransport {
+    /// Creates a transport to the members in `addresses`.
+    pub(crate) fn new(
+        config: PeerClientConfig,
+        addresses: Arc<PeerAddresses>,
+        handshaker: Arc<Handshaker>,
         metrics: Arc<Metrics>,
         connector: Arc<dyn Connector>,
     ) -> Self {
         Self {
             shared: Arc::new(Shared {
-                speaker,
+                config,
                 addresses,
-                greeter,
+                handshaker,
                 metrics,
                 connector,
                 connected_since: Mutex::default(),
@@ -162,7 +169,7 @@ impl Grpc {
     }
 }
 
-impl Transport for Grpc {
+impl Transport for GrpcTransport {
     fn link(&self, to: u64, purpose: &'static str) -> Arc<dyn Peer> {
         self.new_link(to, purpose)
     }
@@ -186,23 +193,24 @@ impl Transport for Grpc {
     }
 }
 
-/// A link to one member. It connects at its first use.
+/// A link to one member. It connects on first use.
 struct Link {
     shared: Arc<Shared>,
     to: u64,
     purpose: &'static str,
     failures: IntCounter,
     round_trips: Histogram,
-    /// The connection, if it is up. Dropping the link ends the task that keeps it up.
+    /// The connection, while it is established. Dropping the link ends the task that maintains it.
     connection: OnceLock<watch::Receiver<Option<Channel>>>,
 }
 
 type Client = PeerClient<Channel>;
 
-/// [`Requests`] under a name: the compiler cannot tell that a call with the boxed trait itself can move between threads.
-struct Sent<T>(Requests<T>);
+/// A newtype for [`RequestStream`]. The compiler cannot prove that an RPC future is `Send` if it uses the boxed trait
+/// directly.
+struct OutgoingStream<T>(RequestStream<T>);
 
-impl<T> Stream for Sent<T> {
+impl<T> Stream for OutgoingStream<T> {
     type Item = T;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
@@ -211,24 +219,31 @@ impl<T> Stream for Sent<T> {
 }
 
 impl Link {
-    /// The connection, once it is up.
-    fn client(&self) -> impl Future<Output = Result<Client, LinkError>> + Send + use<> {
+    /// Returns a client once the connection is established.
+    fn client(&self) -> impl Future<Output = Result<Client, PeerError>> + Send + use<> {
         let to = self.to;
         let connection = self.connection.get_or_init(|| {
             let (sender, receiver) = watch::channel(None);
-            tokio::spawn(keep_up(self.shared.clone(), to, self.purpose, sender));
+            tokio::spawn(maintain_connection(
+                self.shared.clone(),
+                to,
+                self.purpose,
+                sender,
+            ));
             receiver
         });
         let mut connection = connection.clone();
         async move {
-            let up = tokio::time::timeout(UP, connection.wait_for(Option::is_some)).await;
+            let up =
+                tokio::time::timeout(CONNECT_WAIT_TIMEOUT, connection.wait_for(Option::is_some))
+                    .await;
             let Ok(Ok(channel)) = up else {
-                return Err(LinkError::NotConnected(to));
+                return Err(PeerError::NotConnected(to));
             };
-            let channel = channel.clone().ok_or(LinkError::NotConnected(to))?;
+            let channel = channel.clone().ok_or(PeerError::NotConnected(to))?;
             Ok(PeerClient::new(channel)
-                .max_decoding_message_size(MAX_MESSAGE)
-                .max_encoding_message_size(MAX_MESSAGE))
+                .max_decoding_message_size(MAX_MESSAGE_BYTES)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES))
         }
     }
 
@@ -236,12 +251,12 @@ impl Link {
         self.shared.request(self.to, message)
     }
 
-    /// One question and its answer, or one stream of them.
+    /// Performs one RPC, either unary or streaming.
     fn call<Q, A, F>(
         &self,
         message: Q,
         call: impl FnOnce(Client, Request<Q>) -> F + Send + 'static,
-    ) -> BoxFuture<Result<A, LinkError>>
+    ) -> BoxFuture<Result<A, PeerError>>
     where
         Q: Send + 'static,
         F: Future<Output = Result<tonic::Response<A>, Status>> + Send,
@@ -249,57 +264,62 @@ impl Link {
         let (client, request) = (self.client(), self.request(message));
         let failures = self.failures.clone();
         Box::pin(async move {
-            let answered = async {
-                let answer = call(client.await?, request).await;
-                answer.map(tonic::Response::into_inner).map_err(link_error)
+            let result = async {
+                let response = call(client.await?, request).await;
+                response
+                    .map(tonic::Response::into_inner)
+                    .map_err(peer_error)
             };
-            let answer = answered.await;
-            if let Err(LinkError::NotConnected(_) | LinkError::Broken(_)) = &answer {
+            let response = result.await;
+            if let Err(PeerError::NotConnected(_) | PeerError::Interrupted(_)) = &response {
                 failures.inc();
             }
-            answer
+            response
         })
     }
 
     fn stream<Q, A, F>(
         &self,
-        requests: Requests<Q>,
-        call: impl FnOnce(Client, Request<Sent<Q>>) -> F + Send + 'static,
-    ) -> BoxFuture<Result<Answers<A>, LinkError>>
+        requests: RequestStream<Q>,
+        call: impl FnOnce(Client, Request<OutgoingStream<Q>>) -> F + Send + 'static,
+    ) -> BoxFuture<Result<ResponseStream<A>, PeerError>>
     where
         Q: Send + 'static,
         A: Send + 'static,
         F: Future<Output = Result<tonic::Response<Streaming<A>>, Status>> + Send,
     {
-        let opened = self.call(Sent(requests), call);
+        let opened = self.call(OutgoingStream(requests), call);
         Box::pin(async move {
-            let answers = opened.await?;
-            Ok(Box::pin(answers.map(|answer| answer.map_err(link_error))) as Answers<A>)
+            let responses = opened.await?;
+            Ok(
+                Box::pin(responses.map(|response| response.map_err(peer_error)))
+                    as ResponseStream<A>,
+            )
         })
     }
 }
 
 impl Peer for Link {
-    fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
         let round_trips = self.round_trips.clone();
         self.call(request, |mut client, request| async move {
-            let begun = Instant::now();
-            let answer = client.hello(request).await?;
-            round_trips.observe(begun.elapsed().as_secs_f64());
-            Ok(answer)
+            let started = Instant::now();
+            let response = client.hello(request).await?;
+            round_trips.observe(started.elapsed().as_secs_f64());
+            Ok(response)
         })
     }
 
     fn append(
         &self,
-        requests: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
         self.stream(requests, |mut client, request| async move {
             client.append(request).await
         })
     }
 
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.vote(request).await
         })
@@ -308,7 +328,7 @@ impl Peer for Link {
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.transfer_leader(request).await
         })
@@ -317,25 +337,25 @@ impl Peer for Link {
     fn read_index(
         &self,
         request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.read_index(request).await
         })
     }
 
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
+    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.hash(request).await
         })
     }
 
-    fn health(&self, request: HealthRequest) -> BoxFuture<Result<HealthReply, LinkError>> {
+    fn health(&self, request: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.health(request).await
         })
     }
 
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
+    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.leases(request).await
         })
@@ -343,8 +363,8 @@ impl Peer for Link {
 
     fn forward(
         &self,
-        requests: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>> {
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
         self.stream(requests, |mut client, request| async move {
             client.forward(request).await
         })
@@ -352,49 +372,49 @@ impl Peer for Link {
 
     fn snapshot(
         &self,
-        requests: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
         self.stream(requests, |mut client, request| async move {
             client.snapshot(request).await
         })
     }
 }
 
-/// Tells from a failed call whether the request was refused or may have been done.
-fn link_error(status: Status) -> LinkError {
+/// Classifies a failed RPC as either rejected or possibly executed.
+fn peer_error(status: Status) -> PeerError {
     match status.code() {
-        // The codes of `serve`, given before anything is done.
+        // The server returns these codes before the request has any effect.
         Code::FailedPrecondition | Code::PermissionDenied | Code::Unimplemented => {
-            LinkError::Refused(status.message().to_owned())
+            PeerError::Rejected(status.message().to_owned())
         }
-        _ => LinkError::Broken(status.message().to_owned()),
+        _ => PeerError::Interrupted(status.message().to_owned()),
     }
 }
 
-/// Asks the peer at an address who the members of its cluster are.
-pub async fn members(connector: &dyn Connector, url: &str) -> io::Result<MembersReply> {
+/// Requests the member list from the peer at `url`.
+pub(crate) async fn members(connector: &dyn Connector, url: &str) -> io::Result<MembersResponse> {
     let (channel, connection) = dialer::open(connector, url, Duration::from_secs(5)).await?;
     let mut client = PeerClient::new(channel);
-    let answer = tokio::select! {
+    let response = tokio::select! {
         biased;
         reason = connection => return Err(reason),
-        answer = client.members(MembersRequest {}) => answer.map_err(io::Error::other)?,
+        response = client.members(MembersRequest {}) => response.map_err(io::Error::other)?,
     };
-    Ok(answer.into_inner())
+    Ok(response.into_inner())
 }
 
-/// Keeps a connection up until nobody holds the link any more.
-async fn keep_up(
+/// Keeps a connection established until the link is dropped.
+async fn maintain_connection(
     shared: Arc<Shared>,
     to: u64,
     purpose: &'static str,
     sender: watch::Sender<Option<Channel>>,
 ) {
-    let (mut pause, mut turn, mut is_told) = (FIRST_PAUSE, 0, false);
+    let (mut backoff, mut attempt, mut has_warned) = (INITIAL_BACKOFF, 0, false);
     let mut down_since = Instant::now();
     loop {
-        let urls = shared.addresses.of(to);
-        let connected = match urls.get(turn % urls.len().max(1)) {
+        let urls = shared.addresses.peer_urls(to);
+        let connected = match urls.get(attempt % urls.len().max(1)) {
             Some(url) => tokio::select! {
                 connected = shared.connect(to, url) => connected,
                 () = sender.closed() => return,
@@ -404,17 +424,17 @@ async fn keep_up(
                 "its address is not known",
             )),
         };
-        turn += 1;
+        attempt += 1;
         match connected {
             Ok((channel, connection)) => {
-                if is_told {
+                if has_warned {
                     tracing::info!(
                         peer = format!("{to:x}"),
                         purpose,
-                        "the peer can be reached again"
+                        "the peer is reachable again"
                     );
                 }
-                (pause, is_told) = (FIRST_PAUSE, false);
+                (backoff, has_warned) = (INITIAL_BACKOFF, false);
                 let _connected = shared.hold_connected(to);
                 sender.send_replace(Some(channel));
                 tokio::select! {
@@ -425,21 +445,21 @@ async fn keep_up(
                 down_since = Instant::now();
             }
             Err(error) => {
-                if !is_told && down_since.elapsed() >= QUIET {
+                if !has_warned && down_since.elapsed() >= WARNING_DELAY {
                     tracing::warn!(
                         peer = format!("{to:x}"),
                         urls = urls.join(","),
                         purpose,
                         error = crate::types::error_chain(&error),
-                        "cannot reach a peer; trying again until it answers"
+                        "cannot reach a peer; retrying until it responds"
                     );
-                    is_told = true;
+                    has_warned = true;
                 }
                 tokio::select! {
-                    () = tokio::time::sleep(pause) => {}
+                    () = tokio::time::sleep(backoff) => {}
                     () = sender.closed() => return,
                 }
-                pause = (pause * 2).min(LONGEST_PAUSE);
+                backoff = (backoff * 2).min(MAX_BACKOFF);
             }
         }
     }

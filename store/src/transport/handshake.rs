@@ -1,212 +1,237 @@
-//! How two members find out whether each has all that the other one has seen of it.
+//! The peer handshake, which detects members that have lost data.
 //!
-//! The first thing said on a connection, and again once a second, is a greeting: the caller says what it remembers of the
-//! other member, and is told what that one remembers of everybody. Then
+//! The handshake is the first RPC on a connection, and is repeated once a second. The caller sends the progress that it
+//! has recorded for the callee, and receives the progress that the callee has recorded for all members.
 //!
-//! - a member that is called and lacks something refuses, so the caller does not use its votes and acknowledgements;
-//! - a caller that lacks something is *quarantined*: it takes no part any more, also after a restart.
+//! - A callee that is behind its recorded progress rejects the handshake, so the caller does not count its votes and
+//!   acknowledgements.
+//! - A caller that is behind its recorded progress is *quarantined*: it stops participating, even after a restart.
 //!
-//! Only answers count, because they come from the address at which the other member is known. What a caller says of
-//! itself, or of the member it calls, could be said by anybody: it has no effect beyond the refusal.
+//! Only responses are trusted, because they come from the peer's known address. Anyone could forge a request, so a
+//! request has no effect other than its rejection.
 //!
-//! Answers also tell which levels the members know, and which one the cluster has (`store/src/level.rs`).
+//! Responses also carry the highest feature level that the callee supports, and the cluster's feature level.
 
 use std::sync::{Arc, Weak};
 
-use holdfast_proto::peer::{HelloReply, HelloRequest, LogId, Remembered};
+use holdfast_proto::peer::{HandshakeRequest, HandshakeResponse, LogId, PeerProgress};
 
-use super::authorization::Standing;
-use super::{Inbound, LinkError};
-use crate::storage::data_dir::Starts;
-use crate::storage::peer_progress::{Memory, Own, REPLACE};
+use super::authorization::MembershipStatus;
+use super::{Inbound, PeerError};
+use crate::storage::data_dir::BootIds;
+use crate::storage::peer_progress::{LocalProgress, PeerProgressStore, REPLACE_MEMBER_HINT};
 use crate::version::HOLDFAST_VERSION;
 
-/// This member's own data, to be compared with what others remember of it.
-pub trait Myself: Send + Sync + 'static {
-    /// The term it is in, and the newest entry in its log or its state.
-    fn standing(&self) -> (u64, (u64, u64));
+/// The local member's state, for comparison with the progress that peers have recorded for it.
+pub trait LocalMember: Send + Sync + 'static {
+    /// Returns the current term, and the term and index of the last entry in the log or the state machine.
+    fn log_position(&self) -> (u64, (u64, u64));
 
-    /// Whether another member was removed, and what is left of its part.
-    fn standing_of(&self, member: u64) -> Standing;
+    /// Returns another member's membership status.
+    fn status_of(&self, member_id: u64) -> MembershipStatus;
 
-    /// The newest entry it has applied.
+    /// Returns the last applied log ID.
     fn applied(&self) -> Option<LogId>;
 
-    /// Its data cannot be trusted: from now on it takes no part, also after a restart.
+    /// Stops this member permanently, even across restarts, because its data cannot be trusted.
     fn quarantine(&self, reason: String);
 
-    /// Another member says that this one was removed from the cluster.
-    fn hear_of_removal(&self, by: u64);
+    /// Handles a peer's report that this member was removed from the cluster.
+    fn on_removed(&self, by: u64);
 
-    /// The cluster's level, as far as this member has applied the log.
-    fn level(&self) -> u32;
+    /// Returns the cluster feature level as of the applied index.
+    fn feature_level(&self) -> u32;
 
-    /// Another member says which level the cluster has. If this version does not know it, the member stops, and the answer
-    /// says why.
-    fn hear_of_level(&self, level: u32) -> Result<(), String>;
+    /// Checks the cluster feature level that a peer reported. If this version does not support it, stops the member and
+    /// returns the reason.
+    fn check_feature_level(&self, feature_level: u32) -> Result<(), String>;
 }
 
-/// Why a version that knows the levels up to `newest` cannot take part in a cluster, and what to do; none if it can.
-pub(crate) fn too_old(cluster: u32, newest: u32) -> Option<String> {
+/// Returns an error message if the cluster's feature level is above `newest`, the highest that this version supports.
+pub(crate) fn unsupported_feature_level(cluster: u32, newest: u32) -> Option<String> {
     (cluster > newest).then(|| {
         format!(
-            "the cluster has level {cluster}, but this version of Holdfast ({HOLDFAST_VERSION}) knows levels only up to \
-             {newest}; start the version that the other members run"
+            "the cluster has feature level {cluster}, but this version of Holdfast ({HOLDFAST_VERSION}) supports only \
+             up to {newest}; start the version that the other members run"
         )
     })
 }
 
-/// Greets other members for this one.
-pub struct Greeter {
+/// Performs the caller's side of handshakes.
+pub struct Handshaker {
     member_id: u64,
-    starts: Starts,
-    memory: Arc<Memory>,
-    /// Weak, because `Inbound` holds this greeter.
+    starts: BootIds,
+    peer_progress: Arc<PeerProgressStore>,
+    /// Weak, because `Inbound` holds this handshaker.
     inbound: Weak<Inbound>,
 }
 
-/// A greeting that has no answer yet.
-pub struct Greeting {
+/// A handshake that awaits its response.
+pub struct PendingHandshake {
     to: u64,
-    request: HelloRequest,
-    myself: Arc<dyn Myself>,
+    request: HandshakeRequest,
+    local_member: Arc<dyn LocalMember>,
 }
 
-impl Greeting {
-    /// What is to be sent.
-    pub fn request(&self) -> HelloRequest {
+impl PendingHandshake {
+    /// Returns the request to send.
+    pub fn request(&self) -> HandshakeRequest {
         self.request.clone()
     }
 
-    /// Ends a greeting that was refused because this member was removed.
-    pub fn refused_for_removal(self) {
-        self.myself.hear_of_removal(self.to);
+    /// Completes a handshake that was rejected because this member was removed.
+    pub fn rejected_as_removed(self) {
+        self.local_member.on_removed(self.to);
     }
 }
 
-impl Greeter {
-    /// A greeter for a member. `inbound` must be held elsewhere; it knows the member's data once consensus runs.
+impl Handshaker {
+    /// Creates a handshaker. The caller must keep `inbound` alive. It provides the local state once Raft is running.
     pub fn new(
         member_id: u64,
-        starts: Starts,
-        memory: Arc<Memory>,
+        starts: BootIds,
+        peer_progress: Arc<PeerProgressStore>,
         inbound: &Arc<Inbound>,
     ) -> Self {
         Self {
             member_id,
             starts,
-            memory,
+            peer_progress,
             inbound: Arc::downgrade(inbound),
         }
     }
 
-    /// The number of this start.
-    pub fn start(&self) -> u64 {
-        self.starts.newest
+    /// The boot ID of this run.
+    pub fn boot_id(&self) -> u64 {
+        self.starts.current
     }
 
-    /// What is remembered of the others.
-    pub fn memory(&self) -> &Arc<Memory> {
-        &self.memory
+    /// The progress recorded for the peers.
+    pub fn peer_progress(&self) -> &Arc<PeerProgressStore> {
+        &self.peer_progress
     }
 
-    /// What this member lacks of what another one remembers of it, in words; none if it lacks nothing.
-    pub fn lacks(&self, myself: &dyn Myself, remembered: &Remembered) -> Option<String> {
-        let (term, last) = myself.standing();
-        let own = Own {
-            starts: &self.starts.all,
+    /// Describes the data that this member has lost relative to the expected progress, if any.
+    pub fn find_data_loss(
+        &self,
+        local_member: &dyn LocalMember,
+        expected_progress: &PeerProgress,
+    ) -> Option<String> {
+        let (term, last) = local_member.log_position();
+        let local = LocalProgress {
+            boot_ids: &self.starts.all,
             term,
             last,
         };
-        own.lacks(remembered)
+        local.find_lost_data(expected_progress)
     }
 
-    /// Begins a greeting.
-    pub fn greet(&self, to: u64) -> Result<Greeting, LinkError> {
-        let starting = || LinkError::NotConnected(to);
+    /// Begins a handshake.
+    pub fn begin(&self, to: u64) -> Result<PendingHandshake, PeerError> {
+        let starting = || PeerError::NotConnected(to);
         let inbound = self.inbound.upgrade();
-        let myself = inbound
-            .and_then(|inbound| inbound.myself())
+        let local_member = inbound
+            .and_then(|inbound| inbound.local_member())
             .ok_or_else(starting)?;
-        let request = HelloRequest {
-            remembered: Some(self.memory.of(to)),
-            applied: myself.applied(),
+        let request = HandshakeRequest {
+            expected_progress: Some(self.peer_progress.get(to)),
+            applied: local_member.applied(),
         };
-        Ok(Greeting {
+        Ok(PendingHandshake {
             to,
             request,
-            myself,
+            local_member,
         })
     }
 
-    /// Ends a greeting that was answered at the other member's known address. On return, news from the answer is on
-    /// this member's disk.
+    /// Completes a handshake with a response from the peer's known address. On return, the progress that it reports has
+    /// been persisted.
     ///
-    /// An error means that the two must not deal with each other.
-    pub async fn answered(&self, greeting: Greeting, reply: HelloReply) -> Result<(), LinkError> {
-        let Greeting {
+    /// An error means that the two members must not communicate.
+    pub async fn finish(
+        &self,
+        handshake: PendingHandshake,
+        response: HandshakeResponse,
+    ) -> Result<(), PeerError> {
+        let PendingHandshake {
             to,
             request,
-            myself,
-        } = greeting;
-        myself
-            .hear_of_level(reply.level)
-            .map_err(LinkError::Refused)?;
-        let of_this = reply.known.iter().find(|one| one.member == self.member_id);
-        if of_this.is_some_and(|remembered| self.starts.is_of_other_restore(remembered)) {
-            // Nothing is wrong with this folder, so it is not quarantined. It waits for members of its own restore.
-            return Err(LinkError::Refused(format!(
+            local_member,
+        } = handshake;
+        local_member
+            .check_feature_level(response.feature_level)
+            .map_err(PeerError::Rejected)?;
+        let recorded = response
+            .peer_progress
+            .iter()
+            .find(|progress| progress.member_id == self.member_id);
+        if recorded
+            .is_some_and(|expected_progress| self.starts.is_from_other_restore(expected_progress))
+        {
+            // This data directory is intact, so it is not quarantined. The member waits for peers from the same
+            // restore.
+            return Err(PeerError::Rejected(format!(
                 "member {to:x} runs on another restore of the same backup; restore that member too. If the others are \
-                 healthy and only this member was to be repaired, {REPLACE}"
+                 healthy and only this member was to be repaired, {REPLACE_MEMBER_HINT}"
             )));
         }
-        let lacking = of_this.and_then(|remembered| self.lacks(&*myself, remembered));
-        let lost = lacking
-            .map(|lacking| format!("its data folder was lost, or is an old copy: {lacking}"))
-            .or_else(|| differs(request.applied, myself.standing().0, &reply));
-        if let Some(reason) = lost {
-            let reason = format!("{reason} (found by member {to:x})");
-            myself.quarantine(reason.clone());
-            return Err(LinkError::Refused(reason));
+        let missing = recorded
+            .and_then(|expected_progress| self.find_data_loss(&*local_member, expected_progress));
+        let data_loss = missing
+            .map(|missing| format!("its data directory was lost, or is an old copy: {missing}"))
+            .or_else(|| find_divergence(request.applied, local_member.log_position().0, &response));
+        if let Some(reason) = data_loss {
+            let reason = format!("{reason} (detected by member {to:x})");
+            local_member.quarantine(reason.clone());
+            return Err(PeerError::Rejected(reason));
         }
-        let asked = request.remembered.unwrap_or_default();
-        let has = reply.has.unwrap_or_default();
-        self.memory.met(to, &asked, &has);
-        for third in &reply.known {
-            if third.member != self.member_id && third.member != to && third.member != 0 {
-                self.memory.told(third);
+        let expected = request.expected_progress.unwrap_or_default();
+        let progress = response.progress.unwrap_or_default();
+        self.peer_progress
+            .record_handshake(to, &expected, &progress);
+        for other in &response.peer_progress {
+            if other.member_id != self.member_id && other.member_id != to && other.member_id != 0 {
+                self.peer_progress.merge(other);
             }
         }
-        // If this fails on a full disk, the cluster must go on anyway; the worker has logged it.
-        let _ = self.memory.saved().await;
-        // Members acknowledge entries only to the leader: a follower learns here what they have. This is saved soon.
-        if let Some(applied) = reply.applied {
-            self.memory.acknowledged(to, has.term, applied);
+        // If this fails on a full disk, the cluster must keep running. The worker has logged the error.
+        let _ = self.peer_progress.flush().await;
+        // Entries are acknowledged only to the leader, so a follower learns its peers' progress here. It is saved
+        // asynchronously.
+        if let Some(applied) = response.applied {
+            self.peer_progress.record_ack(to, progress.term, applied);
         }
         Ok(())
     }
 }
 
-/// Says how this member contradicts a leader of its own or a later term: it has applied an entry that this leader
-/// lacks, or has of another term. None if it does not.
-fn differs(applied: Option<LogId>, own_term: u64, reply: &HelloReply) -> Option<String> {
+/// Describes how this member diverges from a leader of the same or a later term: it has applied an entry that the
+/// leader lacks, or has with a different term. Returns `None` if it does not diverge.
+fn find_divergence(
+    applied: Option<LogId>,
+    local_term: u64,
+    response: &HandshakeResponse,
+) -> Option<String> {
     let applied = applied?;
-    if reply.leads_in == 0 || reply.leads_in < own_term {
+    if response.leader_term == 0 || response.leader_term < local_term {
         return None;
     }
-    let last = reply.has.as_ref().and_then(|has| has.last);
-    let there = match reply.applied_term {
+    let last = response
+        .progress
+        .as_ref()
+        .and_then(|progress| progress.last_log_id);
+    let detail = match response.applied_term {
         0 if last.is_some_and(|last| last.index < applied.index) => {
             "the leader's log ends before it".to_owned()
         }
-        // The leader does not know that term any more, or not yet.
+        // The leader no longer knows that entry's term, or has not applied it yet.
         0 => return None,
         term if term == applied.term => return None,
         term => format!("on the leader it has term {term}"),
     };
     Some(format!(
-        "it has applied an entry that the cluster does not have: entry {} of term {} ({there}). The folder may have the \
-         only copy of an acknowledged write",
+        "it has applied an entry that the cluster does not have: entry {} of term {} ({detail}). Its data \
+         directory may have the only copy of an acknowledged write",
         applied.index, applied.term
     ))
 }
@@ -216,40 +241,48 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_that_does_not_know_the_level_of_the_cluster_is_told_what_to_do() {
-        assert_eq!(too_old(0, 5), None, "the other version tells no level");
-        assert_eq!(too_old(5, 5), None);
-        let text = too_old(6, 5).unwrap();
+    fn an_unsupported_feature_level_returns_a_helpful_error() {
+        assert_eq!(
+            unsupported_feature_level(0, 5),
+            None,
+            "the peer reports no feature level"
+        );
+        assert_eq!(unsupported_feature_level(5, 5), None);
+        let message = unsupported_feature_level(6, 5).unwrap();
         assert!(
-            text.contains("level 6") && text.contains("up to 5; start"),
-            "{text}"
+            message.contains("level 6") && message.contains("up to 5; start"),
+            "{message}"
         );
     }
 
     #[test]
     fn a_leader_that_lacks_applied_entries_is_detected() {
         let id = |term, index| Some(LogId { term, index });
-        let leader = |leads_in, last, applied_term| HelloReply {
-            has: Some(Remembered {
-                last,
-                ..Remembered::default()
+        let leader = |leader_term, last, applied_term| HandshakeResponse {
+            progress: Some(PeerProgress {
+                last_log_id: last,
+                ..PeerProgress::default()
             }),
-            leads_in,
+            leader_term,
             applied_term,
-            ..HelloReply::default()
+            ..HandshakeResponse::default()
         };
-        for sound in [
+        for consistent in [
             leader(5, id(5, 90), 4),
             leader(5, id(5, 80), 0),
-            // Deposed, or no leader at all.
+            // A deposed leader, and a follower.
             leader(4, id(4, 70), 3),
             leader(0, id(5, 70), 3),
         ] {
-            assert_eq!(differs(id(4, 80), 5, &sound), None, "{sound:?}");
+            assert_eq!(
+                find_divergence(id(4, 80), 5, &consistent),
+                None,
+                "{consistent:?}"
+            );
         }
         for other in [leader(5, id(5, 79), 0), leader(6, id(6, 90), 5)] {
-            let text = differs(id(4, 80), 5, &other).unwrap();
-            assert!(text.contains("entry 80 of term 4 ("), "{text}");
+            let message = find_divergence(id(4, 80), 5, &other).unwrap();
+            assert!(message.contains("entry 80 of term 4 ("), "{message}");
         }
     }
 }

@@ -1,19 +1,19 @@
-//! How members speak to each other: what one asks of another, over any transport.
+//! The peer protocol, independent of the transport, and its gRPC implementation.
 //!
-//! - `addresses`: where each member is reached.
-//! - `memory`: what is remembered of each. `greeting`: how a member finds out that it lost its data.
-//! - `grpc`: the calling side over gRPC. `serve`: the answering side. `identity`: whether a caller is who it says.
-//! - `authorization`: what a caller may do.
+//! - `addresses`: the peer URLs of each member.
+//! - `handshake`: detects members that have lost data.
+//! - `client`, `server`: the two sides of the gRPC transport.
+//! - `identity`, `authorization`: authenticate and authorize callers.
 //!
-//! The trait [`Peer`] is both the caller's view of a remote member and what answers on the local one. So a simulated
-//! network can stand between two nodes as the real one does.
+//! The [`Peer`] trait is implemented by both the client for a remote member and the local request handler, so a
+//! simulated network can replace the real one.
 
-pub mod addresses;
-pub mod authorization;
-pub mod client;
+pub(crate) mod addresses;
+pub(crate) mod authorization;
+pub(crate) mod client;
 pub mod handshake;
-pub mod identity;
-pub mod server;
+pub(crate) mod identity;
+pub(crate) mod server;
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -21,105 +21,107 @@ use std::time::Duration;
 
 use authorization::Authorized;
 use futures_util::Stream;
-use handshake::Myself;
+use handshake::LocalMember;
 use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
-    HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply,
-    ReadIndexRequest, SnapshotReply, SnapshotRequest, TransferLeaderReply, TransferLeaderRequest,
-    VoteReply, VoteRequest,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
+    LeasesResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
-/// What goes to a member, in order.
-pub type Requests<T> = Pin<Box<dyn Stream<Item = T> + Send>>;
+/// An ordered stream of requests.
+pub type RequestStream<T> = Pin<Box<dyn Stream<Item = T> + Send>>;
 
-/// What comes back, in order; nothing follows an error.
-pub type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, LinkError>> + Send>>;
+/// An ordered stream of responses. It ends after an error.
+pub type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, PeerError>> + Send>>;
 
-/// Why a member did not answer.
+/// The error of a peer RPC.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LinkError {
-    /// There is no connection: nothing was sent.
+pub enum PeerError {
+    /// There is no connection, so nothing was sent.
     #[error("no connection to member {0:x}")]
     NotConnected(u64),
-    /// The member refused, and did nothing.
-    #[error("refused: {0}")]
-    Refused(String),
-    /// The member refused, and did nothing, because the caller with this id was removed.
+    /// The peer rejected the request, which had no effect.
+    #[error("rejected: {0}")]
+    Rejected(String),
+    /// The peer rejected the request because the caller with this ID was removed.
     #[error(
-        "member {0:x} was removed from the cluster; to bring it back, add it again (etcdctl member add), and start it with \
-         an empty data folder and --initial-cluster-state=existing"
+        "member {0:x} was removed from the cluster; to bring it back, add it again (etcdctl member add), and start it \
+         with an empty data directory and --initial-cluster-state=existing"
     )]
     Removed(u64),
-    /// The connection broke or the answer makes no sense: what was asked may have been done.
-    #[error("the link broke: {0}")]
-    Broken(String),
+    /// The connection broke or the response was invalid. The request may have been executed.
+    #[error("the RPC was interrupted: {0}")]
+    Interrupted(String),
 }
 
-/// What members ask of each other.
+/// The RPCs between members.
 pub trait Peer: Send + Sync + 'static {
-    /// Says what is remembered of it, and hears what it has.
-    fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>>;
+    /// Exchanges recorded progress in the handshake.
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>>;
 
-    /// Appends entries to its log, in the leader's name.
+    /// Appends a leader's entries to the peer's log.
     fn append(
         &self,
-        requests: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>>;
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>>;
 
-    /// Asks for a vote, or whether it would give one.
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>>;
+    /// Requests a vote or a pre-vote.
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>>;
 
-    /// Says who is to lead next.
+    /// Announces a leadership transfer.
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>>;
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>>;
 
-    /// Asks the leader how far a linearizable read must see.
-    fn read_index(&self, request: ReadIndexRequest)
-    -> BoxFuture<Result<ReadIndexReply, LinkError>>;
+    /// Requests the read index from the leader.
+    fn read_index(
+        &self,
+        request: ReadIndexRequest,
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>>;
 
-    /// Asks for the hash of what it holds.
-    fn hash(&self, _: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
-        let refusal = "this member does not know this request".to_owned();
-        Box::pin(std::future::ready(Err(LinkError::Refused(refusal))))
+    /// Requests the hash of the peer's data.
+    fn hash(&self, _: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
+        let reason = "this member does not support this request".to_owned();
+        Box::pin(std::future::ready(Err(PeerError::Rejected(reason))))
     }
 
-    /// Asks the leader how it sees the others.
-    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthReply, LinkError>> {
-        let refusal = "this member does not know this request".to_owned();
-        Box::pin(std::future::ready(Err(LinkError::Refused(refusal))))
+    /// Requests the leader's view of its peers.
+    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
+        let reason = "this member does not support this request".to_owned();
+        Box::pin(std::future::ready(Err(PeerError::Rejected(reason))))
     }
 
-    /// Asks the leader to keep leases alive, or what is left of one.
-    fn leases(&self, _: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
-        let refusal = "this member does not know this request".to_owned();
-        Box::pin(std::future::ready(Err(LinkError::Refused(refusal))))
+    /// Renews leases on the leader, or queries a lease's remaining TTL.
+    fn leases(&self, _: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
+        let reason = "this member does not support this request".to_owned();
+        Box::pin(std::future::ready(Err(PeerError::Rejected(reason))))
     }
 
-    /// Hands commands to the leader.
+    /// Forwards proposals to the leader.
     fn forward(
         &self,
-        requests: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>>;
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>>;
 
-    /// Sends the whole state.
+    /// Sends a snapshot.
     fn snapshot(
         &self,
-        requests: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>>;
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>>;
 }
 
-/// The way to the other members.
+/// Creates links to the other members.
 pub trait Transport: Send + Sync + 'static {
-    /// A new link: requests that wait on it do not delay those on other links.
+    /// Creates a dedicated link, so that its requests do not delay those on other links.
     fn link(&self, to: u64, purpose: &'static str) -> Arc<dyn Peer>;
 
-    /// The link for short questions, shared by all callers.
+    /// Returns the shared link for short RPCs.
     fn control(&self, to: u64) -> Arc<dyn Peer>;
 
-    /// For how long there has been at least one connection to a member, without a break.
+    /// Returns how long there has continuously been at least one connection to a member.
     fn connected_for(&self, _to: u64) -> Duration {
         Duration::ZERO
     }
@@ -127,101 +129,103 @@ pub trait Transport: Send + Sync + 'static {
 
 /// The transport of a node without other members.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Alone;
+pub struct SingleNodeTransport;
 
-struct Nobody(u64);
+struct UnreachablePeer(u64);
 
-impl Transport for Alone {
+impl Transport for SingleNodeTransport {
     fn link(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
-        Arc::new(Nobody(to))
+        Arc::new(UnreachablePeer(to))
     }
 
     fn control(&self, to: u64) -> Arc<dyn Peer> {
-        Arc::new(Nobody(to))
+        Arc::new(UnreachablePeer(to))
     }
 }
 
-impl Nobody {
-    fn answer<T: Send + 'static>(&self) -> BoxFuture<Result<T, LinkError>> {
-        Box::pin(std::future::ready(Err(LinkError::NotConnected(self.0))))
+impl UnreachablePeer {
+    fn not_connected<T: Send + 'static>(&self) -> BoxFuture<Result<T, PeerError>> {
+        Box::pin(std::future::ready(Err(PeerError::NotConnected(self.0))))
     }
 }
 
-impl Peer for Nobody {
-    fn hello(&self, _: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
-        self.answer()
+impl Peer for UnreachablePeer {
+    fn hello(&self, _: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
+        self.not_connected()
     }
 
     fn append(
         &self,
-        _: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
-        self.answer()
+        _: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
+        self.not_connected()
     }
 
-    fn vote(&self, _: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
-        self.answer()
+    fn vote(&self, _: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
+        self.not_connected()
     }
 
     fn transfer_leader(
         &self,
         _: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
-        self.answer()
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
+        self.not_connected()
     }
 
-    fn read_index(&self, _: ReadIndexRequest) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
-        self.answer()
+    fn read_index(&self, _: ReadIndexRequest) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
+        self.not_connected()
     }
 
-    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthReply, LinkError>> {
-        self.answer()
+    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
+        self.not_connected()
     }
 
-    fn leases(&self, _: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
-        self.answer()
+    fn leases(&self, _: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
+        self.not_connected()
     }
 
     fn forward(
         &self,
-        _: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>> {
-        self.answer()
+        _: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
+        self.not_connected()
     }
 
     fn snapshot(
         &self,
-        _: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
-        self.answer()
+        _: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
+        self.not_connected()
     }
 }
 
-/// Answers peers for this member, once consensus runs.
+/// Dispatches peer requests to the local member once Raft is running.
 #[derive(Default)]
 pub struct Inbound {
-    local: OnceLock<(Arc<dyn Peer>, Arc<dyn Myself>)>,
+    local: OnceLock<(Arc<dyn Peer>, Arc<dyn LocalMember>)>,
 }
 
 impl Inbound {
-    /// From now on peers are answered.
-    pub fn open<L: Peer + Myself>(&self, local: Arc<L>) {
-        // A node starts once.
+    /// Starts serving peer requests.
+    pub fn open<L: Peer + LocalMember>(&self, local: Arc<L>) {
+        // A node starts only once.
         let _ = self.local.set((local.clone(), local));
     }
 
-    /// What answers the member with this id; none while the node is starting.
+    /// Returns the handler for requests from `caller`, or `None` while the node is starting.
     pub fn local(&self, caller: u64) -> Option<Arc<dyn Peer>> {
-        let (local, myself) = self.local.get()?.clone();
+        let (local, local_member) = self.local.get()?.clone();
         Some(Arc::new(Authorized {
             caller,
             local,
-            myself,
+            local_member,
         }))
     }
 
-    /// This member's own data; none while the node is starting.
-    pub fn myself(&self) -> Option<Arc<dyn Myself>> {
-        self.local.get().map(|(_, myself)| myself.clone())
+    /// Returns the local member's state, or `None` while the node is starting.
+    pub fn local_member(&self) -> Option<Arc<dyn LocalMember>> {
+        self.local
+            .get()
+            .map(|(_, local_member)| local_member.clone())
     }
 }

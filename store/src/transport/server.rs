@@ -1,10 +1,9 @@
-//! Answers peers on the peer port: checks who calls, and passes the requests on.
+//! The gRPC server on the peer port. It checks each caller, and dispatches its requests.
 //!
-//! A peer is refused if it is of another cluster, calls another member, claims to be this member, shows a certificate that
-//! does not belong to the member that it claims to be (`identity`), or was removed (`authorization`). An unknown peer may only
-//! send raft's own messages: it may have
-//! been added, and even lead by now, while this member was away, and this member hears of that in no other way. Each such
-//! peer is logged once.
+//! A caller is rejected if it belongs to another cluster, addresses another member, claims this member's ID, presents a
+//! certificate that does not match its claimed ID (`identity`), or was removed (`authorization`). An unknown peer may
+//! send only Raft messages: it may have been added, and even elected, while this member was offline, and this member
+//! has no other way to learn that. Each such peer is logged once.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -12,96 +11,97 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _};
-use holdfast_net::body::{Body, BrokenOff};
-use holdfast_net::listener::Arriving;
+use holdfast_net::body::{Body, BodyAborted};
+use holdfast_net::listener::RequestBody;
 use holdfast_net::{dialer, listener};
 use holdfast_proto::peer::peer_server::{Peer as Protocol, PeerServer};
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HealthReply,
-    HealthRequest, HelloReply, HelloRequest, LeasesReply, LeasesRequest, MembersReply,
-    MembersRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply, SnapshotRequest,
-    TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
+    LeasesResponse, MembersRequest, MembersResponse, ReadIndexRequest, ReadIndexResponse,
+    SnapshotRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use http::{Request as HttpRequest, Response as HttpResponse, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::addresses::Addresses;
-use super::identity::Identities;
-use super::{Answers, Inbound, LinkError, Peer, Requests};
+use super::addresses::PeerAddresses;
+use super::identity::IdentityVerifier;
+use super::{Inbound, Peer, PeerError, RequestStream, ResponseStream};
 use crate::metrics::Metrics;
 
-/// Headers of every call but `Members`: ids in hexadecimal.
-pub const CLUSTER: &str = "holdfast-cluster";
-/// Who calls.
-pub const FROM: &str = "holdfast-from";
-/// The member that is called.
-pub const TO: &str = "holdfast-to";
+/// The header with the cluster ID. Every RPC except `Members` carries all three ID headers, in hexadecimal.
+pub(crate) const CLUSTER_HEADER: &str = "holdfast-cluster";
+/// The header with the caller's member ID.
+pub(crate) const FROM_HEADER: &str = "holdfast-from";
+/// The header with the callee's member ID.
+pub(crate) const TO_HEADER: &str = "holdfast-to";
 
-/// The code with which a peer refuses a caller that was removed, and nothing else.
-pub const REMOVED: Code = Code::PermissionDenied;
+/// The status code for a caller that was removed. It is used for nothing else.
+pub(crate) const MEMBER_REMOVED_CODE: Code = Code::PermissionDenied;
 
-/// The longest message between peers: the largest request that a flag allows, and what is read of a log at once.
-pub const MAX_MESSAGE: usize = (1 << 30) + (8 << 20);
+/// The maximum size of a peer message: the largest configurable request, plus one chunk read from the log.
+pub(crate) const MAX_MESSAGE_BYTES: usize = (1 << 30) + (8 << 20);
 
-/// The longest message of the other calls: 100,000 leases fit. It is read before anybody has checked who calls.
-const SHORT_MESSAGE: usize = 4 << 20;
+/// The maximum message size of the other RPCs, which are read before the caller is checked. It fits 100,000 leases.
+const MAX_CONTROL_MESSAGE_BYTES: usize = 4 << 20;
 
-/// How many strangers are remembered, to log each only once.
-const STRANGERS: usize = 1024;
+/// The maximum number of warnings that are remembered in order to log each only once.
+const MAX_LOGGED_WARNINGS: usize = 1024;
 
 /// Serves the peer port.
-pub struct PeerService {
-    /// For the calls that carry entries, commands or files. Who calls is checked before their messages are read.
-    long: PeerServer<Answering>,
-    /// For all others.
-    short: PeerServer<Answering>,
-    addresses: Arc<Addresses>,
+pub(crate) struct PeerService {
+    /// Serves the RPCs that carry entries, commands or files. The caller is checked before their messages are read.
+    bulk: PeerServer<Handler>,
+    /// Serves all other RPCs.
+    control: PeerServer<Handler>,
+    addresses: Arc<PeerAddresses>,
     metrics: Arc<Metrics>,
 }
 
-struct Answering {
+struct Handler {
     cluster_id: u64,
     member_id: u64,
     inbound: Arc<Inbound>,
-    addresses: Arc<Addresses>,
-    /// Checks certificates; none if any certificate of the authority is enough.
-    identities: Option<Identities>,
-    /// Which warning was logged about which peer.
-    strangers: Mutex<BTreeSet<(String, u64)>>,
+    addresses: Arc<PeerAddresses>,
+    /// Verifies certificates. If `None`, any certificate from the CA is accepted.
+    verifier: Option<IdentityVerifier>,
+    /// The warnings that were logged, each with its peer ID.
+    logged_warnings: Mutex<BTreeSet<(String, u64)>>,
 }
 
-/// The certificate of the connection on which a request came.
+/// The client certificate of a request's connection.
 #[derive(Clone)]
-struct Shown(Bytes);
+struct ClientCertificate(Bytes);
 
 impl PeerService {
-    /// Answers for this member through `inbound`. Without `identities`, a caller that shows a certificate may claim to be
-    /// any member.
-    pub fn new(
+    /// Creates a service that dispatches to `inbound`. Without a `verifier`, a caller with a valid certificate may
+    /// claim any member ID.
+    pub(crate) fn new(
         (cluster_id, member_id): (u64, u64),
         inbound: Arc<Inbound>,
-        addresses: Arc<Addresses>,
-        identities: Option<Identities>,
+        addresses: Arc<PeerAddresses>,
+        verifier: Option<IdentityVerifier>,
         metrics: Arc<Metrics>,
     ) -> Self {
-        let answering = Arc::new(Answering {
+        let handler = Arc::new(Handler {
             cluster_id,
             member_id,
             inbound,
             addresses: addresses.clone(),
-            identities,
-            strangers: Mutex::default(),
+            verifier,
+            logged_warnings: Mutex::default(),
         });
-        let server = |longest| {
-            PeerServer::from_arc(answering.clone())
-                .max_decoding_message_size(longest)
-                .max_encoding_message_size(MAX_MESSAGE)
+        let server = |max_bytes| {
+            PeerServer::from_arc(handler.clone())
+                .max_decoding_message_size(max_bytes)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES)
         };
         Self {
-            long: server(MAX_MESSAGE),
-            short: server(SHORT_MESSAGE),
+            bulk: server(MAX_MESSAGE_BYTES),
+            control: server(MAX_CONTROL_MESSAGE_BYTES),
             addresses,
             metrics,
         }
@@ -112,54 +112,57 @@ impl listener::Serve for PeerService {
     async fn respond(
         &self,
         peer: &listener::Peer,
-        request: HttpRequest<Arriving>,
+        request: HttpRequest<RequestBody>,
     ) -> HttpResponse<Body> {
-        // Members speak HTTP/2, which browsers do not without TLS. A web page that made its own name point to this port
-        // could act as a member otherwise.
+        // Members use HTTP/2, which browsers do not use without TLS. Otherwise a web page could act as a member through
+        // DNS rebinding.
         if request.version() != Version::HTTP_2 {
             let mut response = HttpResponse::new(Body::Empty);
             *response.status_mut() = StatusCode::HTTP_VERSION_NOT_SUPPORTED;
             return response;
         }
         let mut server = match request.uri().path().rsplit('/').next() {
-            Some("Append" | "Forward" | "Snapshot") => self.long.clone(),
-            _ => self.short.clone(),
+            Some("Append" | "Forward" | "Snapshot") => self.bulk.clone(),
+            _ => self.control.clone(),
         };
-        // Count by known members only: anybody may send any id.
+        // Label only with known member IDs, because a caller can send any ID.
         let from = request
             .headers()
-            .get(FROM)
-            .and_then(|text| text.to_str().ok());
-        let from = from.and_then(|text| u64::from_str_radix(text, 16).ok());
-        let from = from.filter(|&id| self.addresses.knows(id)).unwrap_or(0);
+            .get(FROM_HEADER)
+            .and_then(|value| value.to_str().ok());
+        let from = from.and_then(|value| u64::from_str_radix(value, 16).ok());
+        let from = from.filter(|&id| self.addresses.contains(id)).unwrap_or(0);
         let received = &self.metrics.peer_received_bytes;
         let received = received.with_label_values(&[&format!("{from:x}")]);
-        let mut request = request.map(|body| dialer::counted(body, received));
+        let mut request = request.map(|body| dialer::count_bytes(body, received));
         if let Some(certificate) = peer.certificate() {
-            let shown = Shown(certificate.clone());
-            request.extensions_mut().insert(shown);
+            let extension = ClientCertificate(certificate.clone());
+            request.extensions_mut().insert(extension);
         }
-        let answered = tower_service::Service::call(&mut server, request).await;
-        let Ok(response) = answered;
-        // tonic puts errors into trailers; an error of the body itself breaks the answer off.
-        response.map(|body| Body::Fragile(Box::pin(body.map_err(|_: Status| BrokenOff))))
+        let result = tower_service::Service::call(&mut server, request).await;
+        let Ok(response) = result;
+        // tonic reports errors in trailers. An error of the body itself aborts the response.
+        response.map(|body| Body::Abortable(Box::pin(body.map_err(|_: Status| BodyAborted))))
     }
 }
 
-impl Answering {
-    /// Checks who calls. Returns what answers for this member.
+impl Handler {
+    /// Checks the caller, and returns the handler for its requests.
     fn admit<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
         let id = |name| id(request, name);
-        let (Some(cluster), Some(from), Some(to)) = (id(CLUSTER), id(FROM), id(TO)) else {
+        let (Some(cluster), Some(from), Some(to)) =
+            (id(CLUSTER_HEADER), id(FROM_HEADER), id(TO_HEADER))
+        else {
             return Err(Status::failed_precondition(
                 "this is the peer port of a Holdfast member; clients use its client port",
             ));
         };
-        let refusal = if cluster != self.cluster_id {
-            // Both ends log it, so it names both.
+        let reason = if cluster != self.cluster_id {
+            // Both sides log this message, so it names both.
             Some(format!(
-                "member {from:x} is of cluster {cluster:x}, but member {:x} is of cluster {:x}. If one of these clusters \
-                 was given up, add its members to the other one (etcdctl member add), with empty data folders",
+                "member {from:x} belongs to cluster {cluster:x}, but member {:x} belongs to cluster {:x}. If one of \
+                 these clusters was abandoned, add its members to the other one (etcdctl member add), with empty data \
+                 directories",
                 self.member_id, self.cluster_id
             ))
         } else if to != self.member_id {
@@ -169,20 +172,20 @@ impl Answering {
             ))
         } else if from == self.member_id {
             Some(format!(
-                "the caller claims to be member {from:x}, which is the member that it calls"
+                "the caller claims to be member {from:x}, which is the callee's own ID"
             ))
         } else {
-            self.impostor(from, request)
+            self.identity_mismatch(from, request)
         };
-        if let Some(reason) = refusal {
-            return Err(self.refuse(from, reason));
+        if let Some(reason) = reason {
+            return Err(self.reject(from, reason));
         }
-        let is_removed = self.addresses.has_removed(from);
-        if !is_removed && !self.addresses.knows(from) && self.is_news(from, "unknown") {
+        let is_removed = self.addresses.is_removed(from);
+        if !is_removed && !self.addresses.contains(from) && self.is_first_warning(from, "unknown") {
             tracing::warn!(
                 peer = format!("{from:x}"),
-                "a peer is not known as a member here: it was added while this member was away, or is not of this \
-                 cluster (logged only once)"
+                "a peer is not in the member table: it was added while this member was offline, or does not belong to \
+                 this cluster (logged only once)"
             );
         }
         self.inbound
@@ -190,72 +193,75 @@ impl Answering {
             .ok_or_else(|| Status::failed_precondition("the member is starting"))
     }
 
-    /// Why the caller is not the member that it claims to be; none if its certificate fits, or if it needs none.
-    fn impostor<T>(&self, from: u64, request: &Request<T>) -> Option<String> {
-        let Shown(certificate) = request.extensions().get::<Shown>()?;
-        let identities = self.identities.as_ref()?;
-        identities.refuses(from, certificate)
+    /// Returns why the caller is not the member that it claims to be, or `None` if its certificate matches or none is
+    /// required.
+    fn identity_mismatch<T>(&self, from: u64, request: &Request<T>) -> Option<String> {
+        let ClientCertificate(certificate) = request.extensions().get::<ClientCertificate>()?;
+        let verifier = self.verifier.as_ref()?;
+        verifier.find_mismatch(from, certificate)
     }
 
-    /// As [`Answering::admit`], for what only a known member may ask.
+    /// Like [`Handler::admit`], for RPCs that only known members may call.
     fn admit_member<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
         let local = self.admit(request)?;
-        match id(request, FROM) {
-            // `local` refuses a removed member, with the code for that.
-            Some(from) if self.addresses.knows(from) || self.addresses.has_removed(from) => {
+        match id(request, FROM_HEADER) {
+            // `local` rejects a removed member with the dedicated status code.
+            Some(from) if self.addresses.contains(from) || self.addresses.is_removed(from) => {
                 Ok(local)
             }
             from => {
                 let from = from.unwrap_or_default();
-                let reason = format!("member {from:x} is not known here");
-                Err(self.refuse(from, reason))
+                let reason = format!("member {from:x} is unknown");
+                Err(self.reject(from, reason))
             }
         }
     }
 
-    fn refuse(&self, from: u64, reason: String) -> Status {
-        if self.is_news(from, &reason) {
+    fn reject(&self, from: u64, reason: String) -> Status {
+        if self.is_first_warning(from, &reason) {
             tracing::warn!(
                 peer = format!("{from:x}"),
                 reason,
-                "refused a peer (logged only once)"
+                "rejected a peer (logged only once)"
             );
         }
         Status::failed_precondition(reason)
     }
 
-    /// The status for a call that failed.
-    fn status(&self, error: LinkError) -> Status {
+    /// Converts an RPC error to a gRPC status.
+    fn status(&self, error: PeerError) -> Status {
         match error {
-            LinkError::Removed(from) => {
-                Status::new(REMOVED, self.refuse(from, error.to_string()).message())
-            }
+            PeerError::Removed(from) => Status::new(
+                MEMBER_REMOVED_CODE,
+                self.reject(from, error.to_string()).message(),
+            ),
             other => status(other),
         }
     }
 
-    /// Whether this was not logged about the peer before.
-    fn is_news(&self, from: u64, what: &str) -> bool {
-        let mut strangers = self.strangers.lock();
-        strangers.len() < STRANGERS && strangers.insert((what.to_owned(), from))
+    /// Returns whether this warning has not been logged for the peer yet.
+    fn is_first_warning(&self, from: u64, warning: &str) -> bool {
+        let mut logged_warnings = self.logged_warnings.lock();
+        logged_warnings.len() < MAX_LOGGED_WARNINGS
+            && logged_warnings.insert((warning.to_owned(), from))
     }
 }
 
-/// The id in a header.
+/// Parses the ID in a header.
 fn id<T>(request: &Request<T>, name: &str) -> Option<u64> {
-    let text = request.metadata().get(name)?.to_str().ok()?;
-    u64::from_str_radix(text, 16).ok()
+    let value = request.metadata().get(name)?.to_str().ok()?;
+    u64::from_str_radix(value, 16).ok()
 }
 
-fn status(error: LinkError) -> Status {
+fn status(error: PeerError) -> Status {
     match error {
-        LinkError::Refused(reason) => Status::failed_precondition(reason),
+        PeerError::Rejected(reason) => Status::failed_precondition(reason),
         other => Status::unavailable(other.to_string()),
     }
 }
 
-/// What arrives, up to its end or until the connection breaks.
-fn requests<T: Send + 'static>(request: Request<Streaming<T>>) -> Requests<T> {
+/// Returns the incoming messages until the stream ends or the connection breaks.
+fn requests<T: Send + 'static>(request: Request<Streaming<T>>) -> RequestStream<T> {
     let received = request.into_inner();
     Box::pin(received.map_while_ok())
 }
@@ -266,31 +272,31 @@ trait MapWhileOk<T> {
 
 impl<T: Send + 'static> MapWhileOk<T> for Streaming<T> {
     fn map_while_ok(self) -> impl Stream<Item = T> + Send {
-        // An error ends the connection: the sender notices it there.
+        // An error ends the stream, which the sender notices.
         self.map(Result::ok)
             .take_while(|received| std::future::ready(received.is_some()))
             .filter_map(std::future::ready)
     }
 }
 
-type Replies<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type GrpcStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-fn replies<T: Send + 'static>(answers: Answers<T>) -> Response<Replies<T>> {
-    Response::new(Box::pin(answers.map(|answer| answer.map_err(status))))
+fn responses<T: Send + 'static>(responses: ResponseStream<T>) -> Response<GrpcStream<T>> {
+    Response::new(Box::pin(responses.map(|response| response.map_err(status))))
 }
 
 #[tonic::async_trait]
-impl Protocol for Answering {
-    type AppendStream = Replies<AppendReply>;
-    type ForwardStream = Replies<ForwardReply>;
-    type SnapshotStream = Replies<SnapshotReply>;
+impl Protocol for Handler {
+    type AppendStream = GrpcStream<AppendResponse>;
+    type ForwardStream = GrpcStream<ForwardResponse>;
+    type SnapshotStream = GrpcStream<SnapshotResponse>;
 
     async fn append(
         &self,
         request: Request<Streaming<AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let local = self.admit(&request)?;
-        Ok(replies(
+        Ok(responses(
             local
                 .append(requests(request))
                 .await
@@ -298,64 +304,67 @@ impl Protocol for Answering {
         ))
     }
 
-    async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
+    async fn hello(
+        &self,
+        request: Request<HandshakeRequest>,
+    ) -> Result<Response<HandshakeResponse>, Status> {
         let local = self.admit(&request)?;
-        let answer = local
+        let response = local
             .hello(request.into_inner())
             .await
             .map_err(|error| self.status(error))?;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
-    async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteReply>, Status> {
+    async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
         let local = self.admit(&request)?;
-        let answer = local
+        let response = local
             .vote(request.into_inner())
             .await
             .map_err(|error| self.status(error))?;
-        Ok(Response::new(answer))
+        Ok(Response::new(response))
     }
 
     async fn transfer_leader(
         &self,
         request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderReply>, Status> {
+    ) -> Result<Response<TransferLeaderResponse>, Status> {
         let local = self.admit(&request)?;
-        let answer = local.transfer_leader(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(|error| self.status(error))?))
+        let response = local.transfer_leader(request.into_inner()).await;
+        Ok(Response::new(response.map_err(|error| self.status(error))?))
     }
 
     async fn read_index(
         &self,
         request: Request<ReadIndexRequest>,
-    ) -> Result<Response<ReadIndexReply>, Status> {
+    ) -> Result<Response<ReadIndexResponse>, Status> {
         let local = self.admit_member(&request)?;
-        let answer = local.read_index(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(|error| self.status(error))?))
+        let response = local.read_index(request.into_inner()).await;
+        Ok(Response::new(response.map_err(|error| self.status(error))?))
     }
 
-    async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
+    async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
         let local = self.admit_member(&request)?;
-        let answer = local.hash(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(|error| self.status(error))?))
+        let response = local.hash(request.into_inner()).await;
+        Ok(Response::new(response.map_err(|error| self.status(error))?))
     }
 
     async fn health(
         &self,
         request: Request<HealthRequest>,
-    ) -> Result<Response<HealthReply>, Status> {
+    ) -> Result<Response<HealthResponse>, Status> {
         let local = self.admit_member(&request)?;
-        let answer = local.health(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(|error| self.status(error))?))
+        let response = local.health(request.into_inner()).await;
+        Ok(Response::new(response.map_err(|error| self.status(error))?))
     }
 
     async fn leases(
         &self,
         request: Request<LeasesRequest>,
-    ) -> Result<Response<LeasesReply>, Status> {
+    ) -> Result<Response<LeasesResponse>, Status> {
         let local = self.admit_member(&request)?;
-        let answer = local.leases(request.into_inner()).await;
-        Ok(Response::new(answer.map_err(|error| self.status(error))?))
+        let response = local.leases(request.into_inner()).await;
+        Ok(Response::new(response.map_err(|error| self.status(error))?))
     }
 
     async fn forward(
@@ -363,7 +372,7 @@ impl Protocol for Answering {
         request: Request<Streaming<ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
         let local = self.admit_member(&request)?;
-        Ok(replies(
+        Ok(responses(
             local
                 .forward(requests(request))
                 .await
@@ -376,7 +385,7 @@ impl Protocol for Answering {
         request: Request<Streaming<SnapshotRequest>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let local = self.admit(&request)?;
-        Ok(replies(
+        Ok(responses(
             local
                 .snapshot(requests(request))
                 .await
@@ -384,12 +393,18 @@ impl Protocol for Answering {
         ))
     }
 
-    async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersReply>, Status> {
-        Ok(Response::new(MembersReply {
+    async fn members(
+        &self,
+        _: Request<MembersRequest>,
+    ) -> Result<Response<MembersResponse>, Status> {
+        Ok(Response::new(MembersResponse {
             cluster_id: self.cluster_id,
-            members: self.addresses.all(),
-            // A member that is starting does not know it yet. The new member hears it with the first greeting then.
-            level: self.inbound.myself().map_or(0, |myself| myself.level()),
+            members: self.addresses.members(),
+            // A starting member does not know it yet. The joining member then learns it in its first handshake.
+            feature_level: self
+                .inbound
+                .local_member()
+                .map_or(0, |local_member| local_member.feature_level()),
         }))
     }
 }

@@ -1,24 +1,24 @@
-//! The memory that all streams share for what waits to be sent.
+//! The memory budget that all streams share for queued responses.
 //!
-//! Only memory that is really held counts: events that wait on many streams are there once, and count once.
+//! Only memory that is actually held counts: events that are queued on many streams are shared, and count once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The least that a stream may queue is the most divided by this. So it goes on, however many others are not read.
-const LEAST: usize = 32;
+/// A stream may always queue its maximum divided by this, so it makes progress however many others are stalled.
+const MIN_SHARE_DIVISOR: usize = 32;
 
-/// How much waits on all streams together, and how much of it one of them may queue.
+/// Tracks the bytes queued on all streams, and limits how much each may queue.
 ///
-/// The memory in use is never more than `all`, plus the least and one response of each stream.
+/// Memory use never exceeds `all`, plus the minimum share and one response per stream.
 #[derive(Debug)]
-pub(super) struct Room {
+pub(super) struct Budget {
     used: AtomicUsize,
     all: usize,
     stream: usize,
 }
 
-impl Room {
+impl Budget {
     pub(super) fn new(all: usize, stream: usize) -> Arc<Self> {
         Arc::new(Self {
             used: AtomicUsize::new(0),
@@ -27,13 +27,13 @@ impl Room {
         })
     }
 
-    /// What one stream may queue now: less when others hold much.
-    pub(super) fn of_stream(&self) -> usize {
+    /// Returns how much one stream may queue now. The limit shrinks as the budget fills up.
+    pub(super) fn stream_limit(&self) -> usize {
         let free = self.all.saturating_sub(self.used());
-        self.stream.min(free.max(self.stream / LEAST))
+        self.stream.min(free.max(self.stream / MIN_SHARE_DIVISOR))
     }
 
-    /// The memory that is held.
+    /// Returns the bytes in use.
     pub(super) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
@@ -42,31 +42,31 @@ impl Room {
         self.used.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn give_back(&self, bytes: usize) {
+    pub(super) fn release(&self, bytes: usize) {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 }
 
-/// Bytes that are held for as long as this lives.
+/// Bytes that count against the budget until this is dropped.
 #[derive(Debug)]
-pub(super) struct Held {
-    room: Arc<Room>,
+pub(super) struct Reservation {
+    budget: Arc<Budget>,
     bytes: usize,
 }
 
-impl Held {
-    pub(super) fn new(room: &Arc<Room>, bytes: usize) -> Self {
-        room.take(bytes);
+impl Reservation {
+    pub(super) fn new(budget: &Arc<Budget>, bytes: usize) -> Self {
+        budget.take(bytes);
         Self {
-            room: room.clone(),
+            budget: budget.clone(),
             bytes,
         }
     }
 }
 
-impl Drop for Held {
+impl Drop for Reservation {
     fn drop(&mut self) {
-        self.room.give_back(self.bytes);
+        self.budget.release(self.bytes);
     }
 }
 
@@ -76,13 +76,13 @@ mod tests {
 
     #[test]
     fn a_stream_may_queue_less_when_memory_is_short_but_always_something() {
-        let room = Room::new(1000, 640);
-        assert_eq!(room.of_stream(), 640);
-        let half = Held::new(&room, 500);
-        assert_eq!(room.of_stream(), 500);
-        let more = Held::new(&room, 900);
-        assert_eq!((room.of_stream(), room.used()), (20, 1400));
+        let budget = Budget::new(1000, 640);
+        assert_eq!(budget.stream_limit(), 640);
+        let half = Reservation::new(&budget, 500);
+        assert_eq!(budget.stream_limit(), 500);
+        let more = Reservation::new(&budget, 900);
+        assert_eq!((budget.stream_limit(), budget.used()), (20, 1400));
         drop((half, more));
-        assert_eq!((room.of_stream(), room.used()), (640, 0));
+        assert_eq!((budget.stream_limit(), budget.used()), (640, 0));
     }
 }

@@ -1,7 +1,8 @@
-//! Brings forward the watchers that are behind: one read of changes serves all of them together.
+//! Catches up unsynced watchers. One scan of changes serves all of them.
 //!
-//! A worker reads from the store's history what the ring no longer holds, so that neither apply nor hub waits. It also
-//! reads previous values that are not in memory, and matches and encodes, so that the hub only hands out the result.
+//! A worker reads from the store's history what the ring no longer holds, so that neither apply nor the hub blocks. It
+//! also reads previous values that are not in memory, and matches and encodes events, so that the hub only delivers the
+//! result.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,19 +14,19 @@ use super::hub::{Command, Shared};
 use super::index::Index;
 use super::interest::Interest;
 use super::ring;
-use crate::runtime::{Queue, Work};
+use crate::runtime::{BackgroundWorker, Queue};
 
-/// Revisions that one scan delivers at most, so that live watchers never wait long behind it.
-pub(super) const SCAN_REVISIONS: i64 = 1000;
-/// Revisions that one scan of history walks over at most; most of them match nothing.
+/// The maximum number of revisions that one scan delivers, so that synced watchers are not delayed for long.
+pub(super) const MAX_SCAN_REVISIONS: i64 = 1000;
+/// The maximum number of revisions that one history scan examines. Most of them match nothing.
 pub(super) const HISTORY_WINDOW: i64 = 10_000;
-/// A scan that came out longer than this makes the next one stop earlier.
-const SCAN_BYTES: usize = 4 * 1024 * 1024;
-/// A scan that has made this many bytes of responses leaves the other watchers to the next scan.
-const TOLD_BYTES: usize = 8 * 1024 * 1024;
-const LIMIT_MAX: usize = 1000;
+/// If a scan reads more than this, the next one reads fewer revisions.
+const TARGET_SCAN_BYTES: usize = 4 * 1024 * 1024;
+/// A scan that has produced this many response bytes defers the remaining watchers to the next scan.
+const MAX_RESPONSE_BYTES_PER_SCAN: usize = 8 * 1024 * 1024;
+const MAX_READ_LIMIT: usize = 1000;
 
-/// Watchers that are brought forward together, grouped by what they want.
+/// Watchers that catch up together, grouped by interest.
 #[derive(Default)]
 pub(super) struct Scan {
     index: Index,
@@ -40,8 +41,8 @@ struct ScanGroup {
     hits: Vec<usize>,
 }
 
-/// What some watchers with the same interest and cursor are to be told.
-pub(super) struct Told {
+/// The responses for watchers with the same interest and cursor.
+pub(super) struct Delivery {
     pub(super) after: i64,
     pub(super) watchers: Vec<u64>,
     pub(super) responses: Vec<Response>,
@@ -49,26 +50,26 @@ pub(super) struct Told {
 
 impl Scan {
     pub(super) fn add(&mut self, interest: &Arc<Interest>, cursor: i64, watcher: u64) {
-        let number = *self.by_interest.entry(interest.clone()).or_insert_with(|| {
-            let number = self.groups.len();
-            self.index.insert(&interest.range, number);
+        let index = *self.by_interest.entry(interest.clone()).or_insert_with(|| {
+            let index = self.groups.len();
+            self.index.insert(&interest.range, index);
             self.groups.push(ScanGroup {
                 interest: interest.clone(),
                 cursors: BTreeMap::new(),
                 hits: Vec::new(),
             });
-            number
+            index
         });
-        self.groups[number]
+        self.groups[index]
             .cursors
             .entry(cursor)
             .or_default()
             .push(watcher);
     }
 
-    /// Whether reads of the store are needed to tell these changes.
+    /// Returns whether delivering these changes requires reading from the store.
     pub(super) fn must_read(&self, sets: &[Arc<ChangeSet>]) -> bool {
-        let wants_previous = |group: &ScanGroup| group.interest.with_previous;
+        let wants_previous = |group: &ScanGroup| group.interest.prev_kv;
         if !self.groups.iter().any(wants_previous) {
             return false;
         }
@@ -76,38 +77,38 @@ impl Scan {
             .iter()
             .flat_map(|set| set.changes.iter().map(|change| (set.revision, change)));
         changes
-            .filter(|(revision, change)| frame::is_previous_elsewhere(change, *revision))
+            .filter(|(revision, change)| frame::needs_prev_kv_read(change, *revision))
             .any(|(_, change)| {
                 let mut must = false;
-                self.index.for_each(change.record.key(), |number| {
-                    must |= wants_previous(&self.groups[number]);
+                self.index.for_each(change.record.key(), |index| {
+                    must |= wants_previous(&self.groups[index]);
                 });
                 must
             })
     }
 
-    /// Matches and encodes. Returns what watchers are to be told, and the watchers that are left for the next scan.
-    /// Every watcher is in one of the two, even if there is no response for it.
+    /// Matches and encodes. Returns the deliveries, and the watchers deferred to the next scan. Every watcher is in one
+    /// of the two, even if it has no response.
     pub(super) fn run(
         mut self,
         sets: &[Arc<ChangeSet>],
         shared: &Shared,
-    ) -> Result<(Vec<Told>, Vec<u64>), StoreError> {
-        let mut batch = Batch::new(sets, &shared.room);
+    ) -> Result<(Vec<Delivery>, Vec<u64>), StoreError> {
+        let mut batch = Batch::new(sets, &shared.budget);
         for (event, key) in batch.keys().enumerate() {
             self.index
-                .for_each(key, |number| self.groups[number].hits.push(event));
+                .for_each(key, |index| self.groups[index].hits.push(event));
         }
-        let mut told = Vec::new();
-        let mut left = Vec::new();
+        let mut deliveries = Vec::new();
+        let mut deferred = Vec::new();
         let mut bytes = 0;
         for group in self.groups {
             for (after, watchers) in group.cursors {
-                if bytes > TOLD_BYTES {
-                    left.extend(watchers);
+                if bytes > MAX_RESPONSE_BYTES_PER_SCAN {
+                    deferred.extend(watchers);
                     continue;
                 }
-                let events = batch.behind(&group.hits, after);
+                let events = batch.after_revision(&group.hits, after);
                 let responses = batch.responses(
                     events,
                     &group.interest,
@@ -115,14 +116,14 @@ impl Scan {
                     &shared.reader,
                 )?;
                 bytes += responses.iter().map(Response::bytes).sum::<usize>();
-                told.push(Told {
+                deliveries.push(Delivery {
                     after,
                     watchers,
                     responses,
                 });
             }
         }
-        Ok((told, left))
+        Ok((deliveries, deferred))
     }
 
     fn wants(&self, key: &[u8]) -> bool {
@@ -139,34 +140,34 @@ impl Scan {
     }
 }
 
-/// A scan to be made of the revisions `(after, up_to]`.
+/// A request to scan the revisions `(after, up_to]`.
 pub(super) struct Job {
     pub(super) scan: Scan,
     pub(super) after: i64,
     pub(super) up_to: i64,
-    pub(super) of: Of,
+    pub(super) source: ScanSource,
 }
 
-/// What a scan is made of.
-pub(super) enum Of {
+/// Where a scan gets its changes from.
+pub(super) enum ScanSource {
     History,
     /// These changes. Only previous values must be read.
     Changes(Vec<Arc<ChangeSet>>),
 }
 
 /// The result of a scan.
-pub(super) enum Scanned {
+pub(super) enum ScanResult {
     /// All changes up to a revision, and the watchers that need another scan.
-    Told {
-        is_of_history: bool,
+    Delivery {
+        is_from_history: bool,
         up_to: i64,
-        told: Vec<Told>,
-        left: Vec<u64>,
+        deliveries: Vec<Delivery>,
+        deferred: Vec<u64>,
     },
-    /// Compaction was faster, for some of these watchers.
+    /// The history that some of these watchers need has been compacted.
     Compacted(Vec<u64>),
     /// The store could not be read.
-    Fault(StoreError),
+    Failed(StoreError),
 }
 
 /// Reads history for the hub.
@@ -181,56 +182,56 @@ impl CatchUpWorker {
         Self {
             jobs,
             shared,
-            limit: LIMIT_MAX / 8,
+            limit: MAX_READ_LIMIT / 8,
         }
     }
 
-    fn read(&mut self, job: Job) -> Result<Scanned, StoreError> {
+    fn read(&mut self, job: Job) -> Result<ScanResult, StoreError> {
         let Job {
             scan,
             after,
             up_to,
-            of,
+            source,
         } = job;
-        if let Of::Changes(sets) = of {
-            let (told, left) = scan.run(&sets, &self.shared)?;
-            return Ok(Scanned::Told {
-                is_of_history: false,
+        if let ScanSource::Changes(sets) = source {
+            let (deliveries, deferred) = scan.run(&sets, &self.shared)?;
+            return Ok(ScanResult::Delivery {
+                is_from_history: false,
                 up_to,
-                told,
-                left,
+                deliveries,
+                deferred,
             });
         }
         let reader = &self.shared.reader;
         let mut wants = |key: &[u8]| scan.wants(key);
         let history = match reader.history(&reader.view(), after, up_to, self.limit, &mut wants)? {
             Ok(history) => history,
-            // The revisions exist, so the only possible reason is that compaction was faster.
-            Err(_) => return Ok(Scanned::Compacted(scan.into_watchers())),
+            // The revisions exist, so the only possible cause is a concurrent compaction.
+            Err(_) => return Ok(ScanResult::Compacted(scan.into_watchers())),
         };
-        let bytes: usize = history.sets.iter().map(|set| ring::weight(set)).sum();
-        if bytes > SCAN_BYTES {
+        let bytes: usize = history.sets.iter().map(|set| ring::size_of_set(set)).sum();
+        if bytes > TARGET_SCAN_BYTES {
             self.limit = (self.limit / 2).max(1);
-        } else if bytes < SCAN_BYTES / 4 {
-            self.limit = (self.limit * 2).min(LIMIT_MAX);
+        } else if bytes < TARGET_SCAN_BYTES / 4 {
+            self.limit = (self.limit * 2).min(MAX_READ_LIMIT);
         }
-        let (told, left) = scan.run(&history.sets, &self.shared)?;
-        Ok(Scanned::Told {
-            is_of_history: true,
+        let (deliveries, deferred) = scan.run(&history.sets, &self.shared)?;
+        Ok(ScanResult::Delivery {
+            is_from_history: true,
             up_to: history.up_to,
-            told,
-            left,
+            deliveries,
+            deferred,
         })
     }
 }
 
-impl Work for CatchUpWorker {
+impl BackgroundWorker for CatchUpWorker {
     fn step(&mut self) -> bool {
         let jobs = self.jobs.take();
         let has_worked = !jobs.is_empty();
         for job in jobs {
-            let scanned = self.read(job).unwrap_or_else(Scanned::Fault);
-            self.shared.command(Command::Scanned(scanned));
+            let result = self.read(job).unwrap_or_else(ScanResult::Failed);
+            self.shared.command(Command::ScanResult(result));
         }
         has_worked
     }

@@ -1,7 +1,7 @@
-//! Events as bytes of a `WatchResponse`, encoded once for all who receive them.
+//! Encodes events as `WatchResponse` bytes, once for all receivers.
 //!
-//! Field 11 of the response is repeated, so framed events (`0x5a`, length, `Event`) can be put side by side in any
-//! number: a response is a short head of its own followed by shared bytes.
+//! Field 11 of the response is repeated, so framed events (`0x5a`, length, `Event`) can be concatenated. A response is
+//! a short header of its own followed by shared bytes.
 
 use std::sync::Arc;
 
@@ -10,34 +10,34 @@ use holdfast_state::{Change, ChangeSet, Reader, Record, StoreError, mutant};
 use prost::encoding::{encode_varint, encoded_len_varint};
 use smallvec::{SmallVec, smallvec};
 
-use super::budget::{Held, Room};
+use super::budget::{Budget, Reservation};
 use super::interest::Interest;
 
-/// A response is closed at the first revision boundary after this many bytes.
-const RESPONSE_BYTES: usize = 64 * 1024;
-/// And after this many revisions.
-const RESPONSE_REVISIONS: usize = 1000;
-/// From this length on, bytes are handed to the connection as they are; shorter ones are cheaper to copy.
+/// A response ends at the first revision boundary after this many bytes.
+const TARGET_RESPONSE_BYTES: usize = 64 * 1024;
+/// A response also ends after this many revisions.
+const MAX_RESPONSE_REVISIONS: usize = 1000;
+/// Buffers of at least this length are passed to the connection without copying. Shorter ones are cheaper to copy.
 pub const SHARED_BYTES: usize = 8 * 1024;
-/// The most bytes that the head of a response takes, for splitting.
-const HEAD_BYTES: usize = 64;
+/// The maximum size of a response header, for fragmentation.
+const MAX_HEADER_BYTES: usize = 64;
 
 const EVENTS: u8 = 0x5a;
 const EVENT_TYPE: [u8; 2] = [0x08, 0x01];
 const EVENT_KV: u8 = 0x12;
 const EVENT_PREV_KV: u8 = 0x1a;
 
-/// Framed events, as they follow the head of a response. Or records, for readers inside the node, which need no bytes.
+/// The events of a response: framed bytes, or unencoded records for in-process watchers.
 #[derive(Debug)]
 pub struct Payload {
     parts: SmallVec<[Bytes; 1]>,
     records: Vec<Unencoded>,
     len: usize,
     events: usize,
-    _held: Held,
+    _reservation: Reservation,
 }
 
-/// An event as the store has it.
+/// An event as stored.
 #[derive(Debug)]
 pub(super) struct Unencoded {
     pub(super) record: Record,
@@ -53,18 +53,18 @@ impl Unencoded {
 }
 
 impl Payload {
-    fn of_records(records: Vec<Unencoded>, room: &Arc<Room>) -> Self {
+    fn from_records(records: Vec<Unencoded>, budget: &Arc<Budget>) -> Self {
         let len = records.iter().map(Unencoded::len).sum();
         Self {
             parts: SmallVec::new(),
             events: records.len(),
             records,
             len,
-            _held: Held::new(room, len),
+            _reservation: Reservation::new(budget, len),
         }
     }
 
-    fn new(events: &[Bytes], room: &Arc<Room>) -> Self {
+    fn new(events: &[Bytes], budget: &Arc<Budget>) -> Self {
         let len = events.iter().map(Bytes::len).sum();
         let mut parts = SmallVec::new();
         for run in events.chunk_by(|a, b| a.len() < SHARED_BYTES && b.len() < SHARED_BYTES) {
@@ -81,21 +81,21 @@ impl Payload {
             records: Vec::new(),
             len,
             events: events.len(),
-            _held: Held::new(room, len),
+            _reservation: Reservation::new(budget, len),
         }
     }
 
-    /// The bytes, in order.
+    /// Returns the encoded parts, in order.
     pub fn parts(&self) -> &[Bytes] {
         &self.parts
     }
 
-    /// The events, for watchers inside the node.
+    /// Returns the events for in-process watchers.
     pub(super) fn records(&self) -> &[Unencoded] {
         &self.records
     }
 
-    /// The only part, if there is one and it is short enough to be copied.
+    /// Returns the only part, if there is just one and it is short enough to copy.
     pub fn short(&self) -> Option<&Bytes> {
         match &self.parts[..] {
             [part] if part.len() < SHARED_BYTES => Some(part),
@@ -103,45 +103,45 @@ impl Payload {
         }
     }
 
-    /// How many bytes there are.
+    /// Returns the length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none.
+    /// Returns whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// How many events they are.
+    /// Returns the number of events.
     pub fn events(&self) -> usize {
         self.events
     }
 }
 
-/// What watchers of one interest are to be told in one response each.
+/// One response, shared by the watchers of one interest.
 pub(super) struct Response {
     /// The revision of the last event.
     pub(super) revision: i64,
-    /// One, or the fragments.
-    pub(super) pieces: SmallVec<[Arc<Payload>; 1]>,
+    /// The payload, or its fragments.
+    pub(super) fragments: SmallVec<[Arc<Payload>; 1]>,
 }
 
 impl Response {
     pub(super) fn bytes(&self) -> usize {
-        self.pieces.iter().map(|piece| piece.len()).sum()
+        self.fragments.iter().map(|fragment| fragment.len()).sum()
     }
 }
 
-/// The changes of some revisions, and their encodings once someone wanted them.
+/// The changes of consecutive revisions, with their lazily computed encodings.
 pub(super) struct Batch<'a> {
     events: Vec<Event<'a>>,
-    room: Arc<Room>,
+    budget: Arc<Budget>,
 }
 
-/// The events of a response that is being made: encoded, or as records.
+/// The events of a response under construction, either encoded or as records.
 #[derive(Default)]
-struct Open {
+struct PendingResponse {
     events: Vec<Bytes>,
     records: Vec<Unencoded>,
 }
@@ -150,94 +150,97 @@ struct Event<'a> {
     revision: i64,
     change: &'a Change,
     plain: Option<Bytes>,
-    with_previous: Option<Bytes>,
+    prev_kv: Option<Bytes>,
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn new(sets: &'a [Arc<ChangeSet>], room: &Arc<Room>) -> Self {
+    pub(super) fn new(sets: &'a [Arc<ChangeSet>], budget: &Arc<Budget>) -> Self {
         let events = sets.iter().flat_map(|set| {
             let event = |change| Event {
                 revision: set.revision,
                 change,
                 plain: None,
-                with_previous: None,
+                prev_kv: None,
             };
             set.changes.iter().map(event)
         });
         Self {
             events: events.collect(),
-            room: room.clone(),
+            budget: budget.clone(),
         }
     }
 
-    /// The changed keys in order; the place of a key is the number of its event.
+    /// Returns the changed keys in order. The position of a key is the index of its event.
     pub(super) fn keys(&self) -> impl Iterator<Item = &'a [u8]> {
         self.events.iter().map(|event| event.change.record.key())
     }
 
-    /// Of these events, the numbers of those after a revision. The numbers must be in order.
-    pub(super) fn behind<'n>(&self, numbers: &'n [usize], revision: i64) -> &'n [usize] {
+    /// Returns the indexes of the events after `revision`. `indexes` must be sorted.
+    pub(super) fn after_revision<'n>(&self, indexes: &'n [usize], revision: i64) -> &'n [usize] {
         let revision = revision + i64::from(mutant::is_on("revision-skipped"));
-        &numbers[numbers.partition_point(|number| self.events[*number].revision <= revision)..]
+        &indexes[indexes.partition_point(|index| self.events[*index].revision <= revision)..]
     }
 
-    /// Whether reads of the store are needed to tell these events to an interest.
-    pub(super) fn must_read(&self, numbers: &[usize], interest: &Interest) -> bool {
-        let must = |number: &usize| {
-            let event = &self.events[*number];
-            event.with_previous.is_none() && is_previous_elsewhere(event.change, event.revision)
+    /// Returns whether delivering these events to `interest` requires reading from the store.
+    pub(super) fn must_read(&self, indexes: &[usize], interest: &Interest) -> bool {
+        let must = |index: &usize| {
+            let event = &self.events[*index];
+            event.prev_kv.is_none() && needs_prev_kv_read(event.change, event.revision)
         };
-        interest.with_previous && numbers.iter().any(must)
+        interest.prev_kv && indexes.iter().any(must)
     }
 
-    /// The responses for these events, without those that the interest filters out.
+    /// Builds the responses for these events, applying the filters of `interest`.
     pub(super) fn responses(
         &mut self,
-        numbers: &[usize],
+        indexes: &[usize],
         interest: &Interest,
         message_bytes: usize,
         reader: &Reader,
     ) -> Result<Vec<Response>, StoreError> {
         let mut responses = Vec::new();
-        let mut open = Open::default();
+        let mut pending = PendingResponse::default();
         let mut bytes = 0;
         let mut revisions = 0;
         let mut last = 0;
-        let room = self.room.clone();
-        let mut close = |open: &mut Open, revision| {
-            let pieces = if interest.is_inside {
-                let records = std::mem::take(&mut open.records);
-                smallvec![Arc::new(Payload::of_records(records, &room))]
+        let budget = self.budget.clone();
+        let mut close = |pending: &mut PendingResponse, revision| {
+            let fragments = if interest.is_local {
+                let records = std::mem::take(&mut pending.records);
+                smallvec![Arc::new(Payload::from_records(records, &budget))]
             } else {
-                pieces(&open.events, interest.fragment, message_bytes, &room)
+                fragments(&pending.events, interest.fragment, message_bytes, &budget)
             };
-            responses.push(Response { revision, pieces });
-            open.events.clear();
+            responses.push(Response {
+                revision,
+                fragments,
+            });
+            pending.events.clear();
         };
-        for number in numbers {
+        for index in indexes {
             let Event {
                 revision, change, ..
-            } = self.events[*number];
+            } = self.events[*index];
             let is_filtered = if change.is_delete {
-                interest.without_deletes
+                interest.no_delete
             } else {
-                interest.without_puts
+                interest.no_put
             };
             if is_filtered {
                 continue;
             }
             if revision != last {
-                // Only here, between two revisions, may a response end.
-                if bytes >= RESPONSE_BYTES || revisions >= RESPONSE_REVISIONS {
-                    close(&mut open, last);
+                // A response may only end at a revision boundary.
+                if bytes >= TARGET_RESPONSE_BYTES || revisions >= MAX_RESPONSE_REVISIONS {
+                    close(&mut pending, last);
                     bytes = 0;
                     revisions = 0;
                 }
                 revisions += 1;
                 last = revision;
             }
-            if interest.is_inside {
-                let previous = match interest.with_previous {
+            if interest.is_local {
+                let previous = match interest.prev_kv {
                     true => previous(change, revision, reader)?,
                     false => None,
                 };
@@ -247,33 +250,33 @@ impl<'a> Batch<'a> {
                     is_delete: change.is_delete,
                 };
                 bytes += event.len();
-                open.records.push(event);
+                pending.records.push(event);
             } else {
-                let event = self.encode(*number, interest.with_previous, reader)?;
+                let event = self.encode(*index, interest.prev_kv, reader)?;
                 bytes += event.len();
-                open.events.push(event);
+                pending.events.push(event);
             }
         }
-        if !(open.events.is_empty() && open.records.is_empty()) {
-            close(&mut open, last);
+        if !(pending.events.is_empty() && pending.records.is_empty()) {
+            close(&mut pending, last);
         }
         Ok(responses)
     }
 
     fn encode(
         &mut self,
-        number: usize,
-        with_previous: bool,
+        index: usize,
+        prev_kv: bool,
         reader: &Reader,
     ) -> Result<Bytes, StoreError> {
-        let event = &mut self.events[number];
-        if !with_previous {
+        let event = &mut self.events[index];
+        if !prev_kv {
             return Ok(event
                 .plain
                 .get_or_insert_with(|| encode(event.change, None))
                 .clone());
         }
-        if let Some(encoded) = &event.with_previous {
+        if let Some(encoded) = &event.prev_kv {
             return Ok(encoded.clone());
         }
         let encoded = match previous(event.change, event.revision, reader)? {
@@ -283,48 +286,48 @@ impl<'a> Batch<'a> {
                 .get_or_insert_with(|| encode(event.change, None))
                 .clone(),
         };
-        event.with_previous = Some(encoded.clone());
+        event.prev_kv = Some(encoded.clone());
         Ok(encoded)
     }
 }
 
-/// Splits what is too long at event boundaries, if that was asked for.
-fn pieces(
+/// Splits an oversized response at event boundaries, if `fragment` is set.
+fn fragments(
     events: &[Bytes],
     fragment: bool,
     message_bytes: usize,
-    room: &Arc<Room>,
+    budget: &Arc<Budget>,
 ) -> SmallVec<[Arc<Payload>; 1]> {
-    let longest = message_bytes.saturating_sub(HEAD_BYTES);
-    let mut pieces = SmallVec::new();
+    let max_len = message_bytes.saturating_sub(MAX_HEADER_BYTES);
+    let mut fragments = SmallVec::new();
     let mut start = 0;
-    if fragment && events.iter().map(Bytes::len).sum::<usize>() >= longest {
+    if fragment && events.iter().map(Bytes::len).sum::<usize>() >= max_len {
         let mut bytes = 0;
-        for (number, event) in events.iter().enumerate() {
-            if number > start && bytes + event.len() >= longest {
-                pieces.push(Arc::new(Payload::new(&events[start..number], room)));
-                start = number;
+        for (index, event) in events.iter().enumerate() {
+            if index > start && bytes + event.len() >= max_len {
+                fragments.push(Arc::new(Payload::new(&events[start..index], budget)));
+                start = index;
                 bytes = 0;
             }
             bytes += event.len();
         }
     }
-    pieces.push(Arc::new(Payload::new(&events[start..], room)));
-    pieces
+    fragments.push(Arc::new(Payload::new(&events[start..], budget)));
+    fragments
 }
 
-/// Whether the key held something before the change.
+/// Returns whether the key existed before the change.
 fn has_previous(change: &Change, revision: i64) -> bool {
     change.is_delete || change.record.create_revision() != revision
 }
 
-/// Whether the previous value is only in the store: it was not in memory, or the change was read from history.
-pub(super) fn is_previous_elsewhere(change: &Change, revision: i64) -> bool {
+/// Returns whether the previous value must be read from the store: it was not cached, or the change came from history.
+pub(super) fn needs_prev_kv_read(change: &Change, revision: i64) -> bool {
     let previous = change.previous.as_ref();
     has_previous(change, revision) && previous.is_none_or(|previous| previous.record.is_none())
 }
 
-/// What the key held before the change; none if it held nothing, or if that is compacted.
+/// Returns the previous value, or `None` if the key did not exist or that version is compacted.
 fn previous(change: &Change, revision: i64, reader: &Reader) -> Result<Option<Record>, StoreError> {
     if !has_previous(change, revision) {
         return Ok(None);
@@ -349,7 +352,7 @@ fn encode(change: &Change, previous: Option<&Record>) -> Bytes {
         0
     };
     let len = type_len + field(record) + previous.map_or(0, field);
-    // Exactly as long as needed: the vector becomes the shared bytes without being copied again.
+    // Allocate exactly, so that the vector converts to `Bytes` without a copy.
     let mut out = Vec::with_capacity(1 + encoded_len_varint(len as u64) + len);
     out.put_u8(EVENTS);
     encode_varint(len as u64, &mut out);
@@ -440,7 +443,7 @@ mod tests {
             long.clone(),
             short,
         ];
-        let payload = Payload::new(&events, &Room::new(0, 0));
+        let payload = Payload::new(&events, &Budget::new(0, 0));
         let lengths: Vec<usize> = payload.parts().iter().map(Bytes::len).collect();
         assert_eq!(lengths, [20, SHARED_BYTES, SHARED_BYTES, 10]);
         assert_eq!(payload.parts()[1].as_ptr(), long.as_ptr());
@@ -450,21 +453,23 @@ mod tests {
 
     #[test]
     fn fragments_stay_below_the_limit_and_hold_every_event() {
-        let events: Vec<Bytes> = (0..20)
-            .map(|number| Bytes::from(vec![number; 100]))
-            .collect();
-        let room = Room::new(0, 0);
-        let whole = pieces(&events, false, 500, &room);
+        let events: Vec<Bytes> = (0..20).map(|index| Bytes::from(vec![index; 100])).collect();
+        let budget = Budget::new(0, 0);
+        let whole = fragments(&events, false, 500, &budget);
         assert_eq!(whole.len(), 1);
-        let pieces = pieces(&events, true, 500, &room);
-        assert!(pieces.len() > 1);
-        assert!(pieces.iter().all(|piece| piece.len() + HEAD_BYTES < 500));
-        let joined: Vec<u8> = pieces
+        let fragments = fragments(&events, true, 500, &budget);
+        assert!(fragments.len() > 1);
+        assert!(
+            fragments
+                .iter()
+                .all(|fragment| fragment.len() + MAX_HEADER_BYTES < 500)
+        );
+        let joined: Vec<u8> = fragments
             .iter()
-            .flat_map(|piece| piece.parts().concat())
+            .flat_map(|fragment| fragment.parts().concat())
             .collect();
         assert_eq!(joined, events.concat());
         let huge = [Bytes::from(vec![1; 1000]), Bytes::from(vec![2; 1000])];
-        assert_eq!(super::pieces(&huge, true, 500, &room).len(), 2);
+        assert_eq!(super::fragments(&huge, true, 500, &budget).len(), 2);
     }
 }

@@ -1,4 +1,4 @@
-//! Live watchers, grouped by what they want: a thousand watchers of one prefix are matched once.
+//! Synced watchers, grouped by interest, so that a thousand watchers of one prefix are matched once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -9,12 +9,12 @@ use super::frame::Batch;
 use super::index::Index;
 use super::interest::Interest;
 
-/// All live watchers with one interest.
+/// All synced watchers with one interest.
 pub(super) struct Group {
     pub(super) interest: Arc<Interest>,
-    /// In order of their streams.
+    /// Sorted by stream.
     pub(super) members: Vec<Member>,
-    /// Events of the batch at hand that lie in the range.
+    /// The events of the current batch that are in the range.
     hits: Vec<usize>,
 }
 
@@ -39,8 +39,8 @@ impl Groups {
         self.groups.is_empty()
     }
 
-    pub(super) fn get(&mut self, number: usize) -> &mut Group {
-        &mut self.groups[number]
+    pub(super) fn get(&mut self, id: usize) -> &mut Group {
+        &mut self.groups[id]
     }
 
     /// Adds a watcher. Returns the group's copy of the interest, so that its members keep only that one.
@@ -50,29 +50,29 @@ impl Groups {
         stream: usize,
         watch_id: i64,
     ) -> Arc<Interest> {
-        let number = match self.by_interest.get(interest) {
-            Some(number) => *number,
+        let id = match self.by_interest.get(interest) {
+            Some(id) => *id,
             None => {
                 let group = Group {
                     interest: interest.clone(),
                     members: Vec::new(),
                     hits: Vec::new(),
                 };
-                let number = self.groups.insert(group);
-                self.by_interest.insert(interest.clone(), number);
-                self.index.insert(&interest.range, number);
-                number
+                let id = self.groups.insert(group);
+                self.by_interest.insert(interest.clone(), id);
+                self.index.insert(&interest.range, id);
+                id
             }
         };
         let Group {
             interest, members, ..
-        } = &mut self.groups[number];
+        } = &mut self.groups[id];
         match members.binary_search_by_key(&stream, |member| member.stream) {
-            Ok(place) => Arc::make_mut(&mut members[place].watch_ids).push(watch_id),
-            Err(place) => {
+            Ok(position) => Arc::make_mut(&mut members[position].watch_ids).push(watch_id),
+            Err(position) => {
                 let watch_ids = Arc::new(vec![watch_id]);
                 members.insert(
-                    place,
+                    position,
                     Member {
                         stream,
                         watch_ids,
@@ -84,14 +84,14 @@ impl Groups {
         interest.clone()
     }
 
-    /// Takes a watcher out.
+    /// Removes a watcher.
     pub(super) fn leave(&mut self, interest: &Interest, stream: usize, watch_id: i64) {
         self.change_member(interest, stream, |watch_ids| {
             Arc::make_mut(watch_ids).retain(|known| *known != watch_id);
         });
     }
 
-    /// Takes all watchers of a stream out of a group, and returns their ids.
+    /// Removes all watchers of a stream from a group, and returns their IDs.
     pub(super) fn leave_all(&mut self, interest: &Interest, stream: usize) -> Arc<Vec<i64>> {
         let mut all = Arc::default();
         self.change_member(interest, stream, |watch_ids| {
@@ -100,39 +100,39 @@ impl Groups {
         all
     }
 
-    /// The watchers of an interest on a stream.
+    /// Returns the watchers of an interest on a stream.
     pub(super) fn member(&mut self, interest: &Interest, stream: usize) -> Option<&mut Member> {
         let members = &mut self.groups[*self.by_interest.get(interest)?].members;
-        let place = members
+        let position = members
             .binary_search_by_key(&stream, |member| member.stream)
             .ok()?;
-        members.get_mut(place)
+        members.get_mut(position)
     }
 
-    /// Finds the events of each group. Appends the numbers of groups that have any to `touched`.
+    /// Matches the events against the groups. Appends the IDs of the groups with matches to `touched`.
     pub(super) fn find(&mut self, batch: &Batch<'_>, touched: &mut Vec<usize>) {
         let Self { groups, index, .. } = self;
         for (event, key) in batch.keys().enumerate() {
-            index.for_each(key, |number| {
-                let hits = &mut groups[number].hits;
+            index.for_each(key, |id| {
+                let hits = &mut groups[id].hits;
                 if hits.is_empty() {
-                    touched.push(number);
+                    touched.push(id);
                 }
                 hits.push(event);
             });
         }
     }
 
-    /// What [`Groups::find`] found for a group; to be given back to [`Groups::reuse`].
-    pub(super) fn take_hits(&mut self, number: usize) -> Vec<usize> {
-        std::mem::take(&mut self.groups[number].hits)
+    /// Takes the matches that [`Groups::find`] recorded for a group. Return the list with [`Groups::reuse`].
+    pub(super) fn take_hits(&mut self, id: usize) -> Vec<usize> {
+        std::mem::take(&mut self.groups[id].hits)
     }
 
     /// Keeps a small list for the next batch, so that a busy group does not allocate.
-    pub(super) fn reuse(&mut self, number: usize, mut hits: Vec<usize>) {
+    pub(super) fn reuse(&mut self, id: usize, mut hits: Vec<usize>) {
         if hits.capacity() <= 16 {
             hits.clear();
-            self.groups[number].hits = hits;
+            self.groups[id].hits = hits;
         }
     }
 
@@ -142,22 +142,22 @@ impl Groups {
         stream: usize,
         change: impl FnOnce(&mut Arc<Vec<i64>>),
     ) {
-        let Some(&number) = self.by_interest.get(interest) else {
+        let Some(&id) = self.by_interest.get(interest) else {
             return;
         };
-        let members = &mut self.groups[number].members;
-        let Ok(place) = members.binary_search_by_key(&stream, |member| member.stream) else {
+        let members = &mut self.groups[id].members;
+        let Ok(position) = members.binary_search_by_key(&stream, |member| member.stream) else {
             return;
         };
-        change(&mut members[place].watch_ids);
-        if !members[place].watch_ids.is_empty() {
+        change(&mut members[position].watch_ids);
+        if !members[position].watch_ids.is_empty() {
             return;
         }
-        members.remove(place);
+        members.remove(position);
         if members.is_empty() {
-            self.groups.remove(number);
+            self.groups.remove(id);
             self.by_interest.remove(interest);
-            self.index.remove(&interest.range, number);
+            self.index.remove(&interest.range, id);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The entrance to the fan-out: takes change sets and requests. The worker passes both to the core.
+//! The watch hub: receives change sets and requests, which its worker passes to the core.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,28 +10,28 @@ use holdfast_net::shard::Mailbox;
 use holdfast_state::{ChangeSet, Reader};
 use parking_lot::{Condvar, Mutex};
 
-use super::budget::Room;
-use super::catch_up::{CatchUpWorker, Scanned};
+use super::budget::Budget;
+use super::catch_up::{CatchUpWorker, ScanResult};
 use super::core::Core;
 use super::interest::{Interest, KeyRange};
-use super::outbox::{End, Item, Notice, NoticeKind, Outbox, Taken};
+use super::outbox::{End, Item, Notice, NoticeKind, Outbox, TakeResult};
 use super::ring;
 use crate::auth::Caller;
 use crate::auth::registry_guard::WatchRule;
-use crate::runtime::{Clock, Queue, Work};
+use crate::runtime::{BackgroundWorker, Clock, Queue};
 
-/// With no stream open the worker sleeps on until this much has been published.
+/// While no stream is open, the worker is not woken until this much has been published.
 const IDLE_BYTES: usize = 1024 * 1024;
 const IDLE_SETS: usize = 1024;
 
-/// Who answers, as the headers of responses say it.
+/// The fields of response headers that identify the responder.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
-    /// The cluster.
+    /// The cluster ID.
     pub cluster_id: u64,
-    /// This member.
+    /// The member ID.
     pub member_id: u64,
-    /// The raft term, kept up to date by its owner.
+    /// The Raft term, kept up to date by its owner.
     pub term: Arc<AtomicU64>,
 }
 
@@ -40,19 +40,20 @@ pub struct Identity {
 pub struct Options {
     /// Memory for recent revisions.
     pub ring_bytes: usize,
-    /// What may wait on one stream before its watchers fall behind.
+    /// The bytes that may be queued on one stream before its watchers are blocked.
     pub stream_bytes: usize,
-    /// What may wait on all streams together before each may have less. Events that wait on many streams count once.
+    /// The bytes that may be queued on all streams before the per-stream limit shrinks. Shared events count once.
     pub queued_bytes: usize,
-    /// Memory for change sets that wait for the hub. If that is not enough, the hub reads the store's history instead.
+    /// Memory for change sets that the hub has not processed yet. On overflow, the hub reads the store's history
+    /// instead.
     pub inbox_bytes: usize,
-    /// Memory for watchers; no more are made beyond it.
+    /// Memory for watchers. Beyond it, new watchers are rejected.
     pub watcher_bytes: usize,
-    /// How many streams there may be.
+    /// The maximum number of streams.
     pub streams: usize,
-    /// The longest request. Longer responses come in fragments, for watchers that asked for that.
+    /// The maximum message size. Larger responses are fragmented for watchers that requested it.
     pub message_bytes: usize,
-    /// How often an idle watcher that wants it is told the revision.
+    /// The interval between progress notifications for idle watchers.
     pub progress_interval: Duration,
 }
 
@@ -71,73 +72,74 @@ impl Default for Options {
     }
 }
 
-/// Figures for metrics.
+/// Counters for metrics.
 #[derive(Debug, Default)]
 pub struct Stats {
     /// Open streams.
     pub streams: AtomicUsize,
     /// Watchers of all streams.
     pub watchers: AtomicUsize,
-    /// Those that are behind.
+    /// Unsynced and blocked watchers.
     pub slow_watchers: AtomicUsize,
-    /// Events put into queues, counted for each watcher.
+    /// Events queued, counted once per watcher.
     pub events: AtomicU64,
-    /// Memory that recent revisions take.
+    /// Memory used by the ring.
     pub ring_bytes: AtomicUsize,
 }
 
-/// What a client asks on a stream.
+/// A request on a watch stream.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// A new watcher.
+    /// Creates a watcher.
     Create(Create),
-    /// The end of one.
+    /// Cancels a watcher.
     Cancel(i64),
-    /// To be told the revision that all watchers of the stream have reached.
+    /// Requests the revision that all watchers of the stream have reached.
     Progress,
 }
 
-/// A new watcher.
+/// A request to create a watcher.
 #[derive(Clone, Debug)]
 pub struct Create {
-    /// In whose name.
+    /// The caller to authorize.
     pub caller: Caller,
-    /// Which keys; none if the range that was asked for is empty.
+    /// The keys to watch, or `None` if the requested range is empty.
     pub range: Option<KeyRange>,
     /// The first revision to report; 0 for the next one.
     pub start_revision: i64,
-    /// Its id; 0 lets the hub choose.
+    /// The watch ID, or 0 to let the hub assign one.
     pub watch_id: i64,
-    /// Report progress now and then.
+    /// Whether to send periodic progress notifications.
     pub progress_notify: bool,
-    /// Leave puts out.
-    pub without_puts: bool,
-    /// Leave deletes out.
-    pub without_deletes: bool,
-    /// Report with each event what was there before.
-    pub with_previous: bool,
-    /// Responses may come in fragments.
+    /// Whether to filter out put events.
+    pub no_put: bool,
+    /// Whether to filter out delete events.
+    pub no_delete: bool,
+    /// Whether events include the previous key-value pair.
+    pub prev_kv: bool,
+    /// Whether large responses may be fragmented.
     pub fragment: bool,
-    /// The reader is inside the node: it gets records, not bytes for a socket.
-    pub is_inside: bool,
-    /// What the guard of `/registry/` demands. The hub refuses or ends the watcher if its client does not meet that.
+    /// Whether the watcher is in-process, and receives records instead of encoded bytes.
+    pub is_local: bool,
+    /// The requirement of the `/registry/` guard. The hub rejects or cancels the watcher if the caller does not satisfy
+    /// it.
     pub rule: WatchRule,
 }
 
 impl Create {
-    /// All events of a range from a revision on, and nothing else, for the node itself.
-    pub fn plain(range: Option<KeyRange>, start_revision: i64) -> Self {
+    /// Creates a request on behalf of the node for all events in `range` from `start_revision` on.
+    pub fn new(range: Option<KeyRange>, start_revision: i64) -> Self {
         Self {
             caller: Caller::Node,
             range,
             start_revision,
             watch_id: 0,
             progress_notify: false,
-            without_puts: false,
-            without_deletes: false,
-            with_previous: false,
+            no_put: false,
+            no_delete: false,
+            prev_kv: false,
             fragment: false,
-            is_inside: false,
+            is_local: false,
             rule: WatchRule::default(),
         }
     }
@@ -145,21 +147,21 @@ impl Create {
     pub(super) fn interest(&self) -> Option<Interest> {
         Some(Interest {
             range: self.range.clone()?,
-            without_puts: self.without_puts,
-            without_deletes: self.without_deletes,
-            with_previous: self.with_previous,
+            no_put: self.no_put,
+            no_delete: self.no_delete,
+            prev_kv: self.prev_kv,
             fragment: self.fragment,
-            is_inside: self.is_inside,
+            is_local: self.is_local,
         })
     }
 }
 
-/// What the worker is told besides change sets. Streams are named by their serial numbers.
+/// The worker's input other than change sets. Streams are identified by their serial numbers.
 pub(super) enum Command {
     Open {
         stream: u64,
         outbox: Arc<Outbox>,
-        /// Where the reader can be woken together with others.
+        /// The reader's shard, for batched wake-ups.
         mailbox: Option<Arc<Mailbox>>,
     },
     Request {
@@ -172,7 +174,7 @@ pub(super) enum Command {
     Close {
         stream: u64,
     },
-    Scanned(Scanned),
+    ScanResult(ScanResult),
 }
 
 pub(super) struct Shared {
@@ -180,30 +182,30 @@ pub(super) struct Shared {
     pub(super) options: Options,
     pub(super) identity: Identity,
     pub(super) stats: Stats,
-    pub(super) room: Arc<Room>,
+    pub(super) budget: Arc<Budget>,
     inbox: Mutex<Inbox>,
-    fault: Mutex<Fault>,
+    failure: Mutex<Failure>,
     ready: Condvar,
     next_stream: AtomicU64,
-    /// Live watchers have everything up to this revision in the queues of their streams.
-    pub(super) told: AtomicI64,
+    /// All events up to this revision are queued for the synced watchers.
+    pub(super) delivered_revision: AtomicI64,
 }
 
 #[derive(Default)]
 struct Inbox {
     published: Vec<Arc<ChangeSet>>,
-    /// The revision to which the store jumped without change sets; 0 if it did not. The sets in `published` follow it.
+    /// The revision to which the store advanced without change sets, or 0. The sets in `published` follow it.
     jumped: i64,
-    /// Users, roles or the switch that enforces them have changed.
-    has_new_rights: bool,
-    /// What `published` holds.
+    /// Whether users, roles or the auth setting have changed.
+    permissions_changed: bool,
+    /// The size of `published`.
     bytes: usize,
     commands: Vec<Command>,
     is_closed: bool,
 }
 
 impl Inbox {
-    /// Drops the sets that were not handed out yet: they are in the history, too, and there would be a gap after them.
+    /// Drops the undelivered sets: they are also in the history, and a gap would follow them.
     fn jump(&mut self, revision: i64) {
         self.published = Vec::new();
         self.bytes = 0;
@@ -211,33 +213,33 @@ impl Inbox {
     }
 }
 
-/// A fault of the store, and the function that is told of it. Whichever is there first waits for the other.
+/// A store error and the callback to notify. They may be set in either order.
 #[derive(Default)]
-struct Fault {
+struct Failure {
     reason: Option<String>,
-    told: Option<Tell>,
+    callback: Option<ErrorCallback>,
 }
 
-type Tell = Box<dyn FnOnce(String) + Send>;
+type ErrorCallback = Box<dyn FnOnce(String) + Send>;
 
-impl Fault {
-    /// The function to call now, if both are there. It must be called without the lock.
-    fn take(&mut self) -> Option<(Tell, String)> {
+impl Failure {
+    /// Takes the callback once both are set. Call it without holding the lock.
+    fn take(&mut self) -> Option<(ErrorCallback, String)> {
         self.reason.as_ref()?;
-        self.told.take().zip(self.reason.clone())
+        self.callback.take().zip(self.reason.clone())
     }
 }
 
 impl Shared {
-    /// Notes that the store cannot be read.
+    /// Records that the store cannot be read.
     fn fail(&self, reason: String) {
-        let told = {
-            let mut fault = self.fault.lock();
-            fault.reason = Some(reason);
-            fault.take()
+        let ready = {
+            let mut failure = self.failure.lock();
+            failure.reason = Some(reason);
+            failure.take()
         };
-        if let Some((tell, reason)) = told {
-            tell(reason);
+        if let Some((callback, reason)) = ready {
+            callback(reason);
         }
     }
 
@@ -253,7 +255,7 @@ impl Shared {
     }
 }
 
-/// The fan-out as others see it. Cheap to clone.
+/// A handle to the watch hub. Cheap to clone.
 #[derive(Clone)]
 pub struct Hub {
     shared: Arc<Shared>,
@@ -261,7 +263,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// A hub that stands at the store's present revision, and its two workers, to be run by the caller.
+    /// Creates a hub at the store's current revision, and its two workers, which the caller must run.
     pub fn new(
         reader: Reader,
         identity: Identity,
@@ -270,15 +272,15 @@ impl Hub {
     ) -> (Self, HubWorker, CatchUpWorker) {
         let shared = Arc::new(Shared {
             reader,
-            room: Room::new(options.queued_bytes, options.stream_bytes),
+            budget: Budget::new(options.queued_bytes, options.stream_bytes),
             options,
             identity,
             stats: Stats::default(),
             inbox: Mutex::default(),
-            fault: Mutex::default(),
+            failure: Mutex::default(),
             ready: Condvar::new(),
             next_stream: AtomicU64::new(1),
-            told: AtomicI64::new(0),
+            delivered_revision: AtomicI64::new(0),
         });
         let jobs = Queue::new();
         let hub = Self {
@@ -299,20 +301,20 @@ impl Hub {
         )
     }
 
-    /// Takes the next revisions, in order. Called by the apply thread, after it has published their view.
+    /// Publishes the next revisions, in order. Called by the apply thread after it has published their view.
     pub fn publish(&self, sets: Vec<Arc<ChangeSet>>) {
         if sets.is_empty() {
             return;
         }
-        let has_listeners = self.shared.stats.streams.load(Ordering::Relaxed) > 0;
+        let has_streams = self.shared.stats.streams.load(Ordering::Relaxed) > 0;
         let mut inbox = self.shared.inbox.lock();
         if inbox.is_closed {
             return;
         }
         let was_empty = inbox.published.is_empty();
-        inbox.bytes += sets.iter().map(|set| ring::weight(set)).sum::<usize>();
-        // If nobody listens, the ring may be filled later, so that a put costs no wake-up.
-        let wakes = if has_listeners {
+        inbox.bytes += sets.iter().map(|set| ring::size_of_set(set)).sum::<usize>();
+        // Without streams, the ring can be filled later, which saves a wake-up per put.
+        let wakes = if has_streams {
             was_empty
         } else {
             inbox.bytes > IDLE_BYTES || inbox.published.len() + sets.len() > IDLE_SETS
@@ -325,7 +327,7 @@ impl Hub {
         if inbox.bytes > self.shared.options.inbox_bytes
             && let Some(last) = inbox.published.last().map(|set| set.revision)
         {
-            // The hub does not keep up, and apply does not wait for it.
+            // The hub is not keeping up, and apply does not wait for it.
             inbox.jump(last);
         }
         if wakes {
@@ -333,29 +335,29 @@ impl Hub {
         }
     }
 
-    /// Tells the hub that the store was replaced by one at this revision. The changes in between must be read from its
-    /// history. Called by the apply thread, after it has published the view.
+    /// Notifies the hub that a snapshot at `revision` was installed, so the skipped changes must be read from history.
+    /// Called by the apply thread after it has published the view.
     pub fn jumped(&self, revision: i64) {
         self.shared.inbox.lock().jump(revision);
         self.shared.ready.notify_one();
     }
 
-    /// Tells the hub that rights have changed. Watchers that are no longer allowed see nothing of what is published
-    /// afterwards. Called by the apply thread, after it has published the view.
-    pub fn rights_changed(&self) {
-        self.shared.inbox.lock().has_new_rights = true;
+    /// Notifies the hub that permissions have changed. Watchers that are no longer authorized receive nothing that is
+    /// published afterwards. Called by the apply thread after it has published the view.
+    pub fn permissions_changed(&self) {
+        self.shared.inbox.lock().permissions_changed = true;
         self.shared.ready.notify_one();
     }
 
-    /// Whether there are as many streams as there may be.
+    /// Returns whether the stream limit has been reached.
     pub fn is_full(&self) -> bool {
         self.shared.stats.streams.load(Ordering::Relaxed) >= self.shared.options.streams
     }
 
-    /// Opens a stream for the calling task; on a shard it will be woken there.
+    /// Opens a stream for the calling task. If the task runs on a shard, it is woken through that shard's mailbox.
     pub fn open(&self) -> Stream {
         let number = self.shared.next_stream.fetch_add(1, Ordering::Relaxed);
-        let outbox = Arc::new(Outbox::new(self.shared.room.clone()));
+        let outbox = Arc::new(Outbox::new(self.shared.budget.clone()));
         self.shared.stats.streams.fetch_add(1, Ordering::Relaxed);
         let stream = Stream {
             number,
@@ -368,49 +370,49 @@ impl Hub {
             self.shared.command(Command::Open {
                 stream: number,
                 outbox,
-                mailbox: Mailbox::here(),
+                mailbox: Mailbox::current(),
             });
         }
         stream
     }
 
-    /// Calls `tell`, once, when the store's history cannot be read. All streams have ended then, and a node that cannot
-    /// serve watches must not go on.
-    pub fn on_fault(&self, tell: impl FnOnce(String) + Send + 'static) {
-        let told = {
-            let mut fault = self.shared.fault.lock();
-            fault.told = Some(Box::new(tell));
-            fault.take()
+    /// Registers a callback that runs once if the store's history cannot be read. All streams have ended by then, and a
+    /// node that cannot serve watches must stop.
+    pub fn on_error(&self, callback: impl FnOnce(String) + Send + 'static) {
+        let ready = {
+            let mut failure = self.shared.failure.lock();
+            failure.callback = Some(Box::new(callback));
+            failure.take()
         };
-        if let Some((tell, reason)) = told {
-            tell(reason);
+        if let Some((callback, reason)) = ready {
+            callback(reason);
         }
     }
 
-    /// Ends all streams and then the workers.
+    /// Ends all streams, then stops the workers.
     pub fn close(&self) {
         self.shared.inbox.lock().is_closed = true;
         self.shared.ready.notify_all();
         self.jobs.close();
     }
 
-    /// The memory of everything that waits: on all streams, and for the hub.
+    /// Returns the bytes queued on all streams and in the hub's inbox.
     pub fn queued_bytes(&self) -> usize {
-        self.shared.room.used() + self.shared.inbox.lock().bytes
+        self.shared.budget.used() + self.shared.inbox.lock().bytes
     }
 
-    /// Figures for metrics.
+    /// Returns the counters for metrics.
     pub fn stats(&self) -> &Stats {
         &self.shared.stats
     }
 
-    /// Who answers.
+    /// Returns the response header fields.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
     }
 }
 
-/// A stream as its reader holds it. Dropping it ends its watchers.
+/// The reader's handle to a stream. Dropping it cancels its watchers.
 pub struct Stream {
     number: u64,
     outbox: Arc<Outbox>,
@@ -418,31 +420,31 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Asks something; the answer comes in order with events.
+    /// Submits a request. The response is ordered with the events.
     pub fn request(&self, request: Request) {
-        self.outbox.request_made();
+        self.outbox.count_request();
         self.shared.command(Command::Request {
             stream: self.number,
             request,
         });
     }
 
-    /// Whether more requests may be made now. If not, wait for the waker of [`Stream::take`].
-    pub fn takes_requests(&self) -> bool {
-        self.outbox.takes_requests()
+    /// Returns whether more requests may be submitted. If not, wait for the waker passed to [`Stream::take`].
+    pub fn accepts_requests(&self) -> bool {
+        self.outbox.accepts_requests()
     }
 
-    /// Takes what waits. Every item taken must be given back to [`Stream::sent`] once it is out.
-    pub fn take(&self, into: &mut VecDeque<Item>, waker: &Waker) -> Taken {
+    /// Takes all queued items. Pass each one to [`Stream::sent`] after sending it.
+    pub fn take(&self, into: &mut VecDeque<Item>, waker: &Waker) -> TakeResult {
         self.outbox.take(into, waker)
     }
 
-    /// Answers a request for progress at once, after everything that waits, if the hub would give the same answer.
-    /// Returns false if the hub must be asked. An answer from here does not wait until the hub's thread runs.
-    pub fn tell_progress(&self, into: &mut VecDeque<Item>) -> bool {
-        // The order matters. The hub's revision is read first, so whatever the hub tells meanwhile is later. The
-        // store's revision is read last, so it shows whether there is anything later.
-        let revision = self.shared.told.load(Ordering::SeqCst);
+    /// Responds to a progress request immediately, after all queued items, if the hub would give the same response.
+    /// This avoids waiting for the hub's thread. Returns false if the request must go to the hub.
+    pub fn try_notify_progress(&self, into: &mut VecDeque<Item>) -> bool {
+        // The order matters. The hub's revision is read first, so anything that the hub delivers meanwhile is later.
+        // The store's revision is read last, so it shows whether anything later exists.
+        let revision = self.shared.delivered_revision.load(Ordering::SeqCst);
         if !self.outbox.take_if_complete(into) || self.shared.reader.view().revision > revision {
             return false;
         }
@@ -457,7 +459,7 @@ impl Stream {
         true
     }
 
-    /// Makes room in the queue again.
+    /// Releases the queue capacity of an item that has been sent.
     pub fn sent(&self, item: &Item) {
         if self.outbox.sent(item) {
             self.shared.command(Command::Drained {
@@ -466,12 +468,12 @@ impl Stream {
         }
     }
 
-    /// Who answers.
+    /// Returns the response header fields.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
     }
 
-    /// Limits and intervals.
+    /// Returns the hub's options.
     pub fn options(&self) -> &Options {
         &self.shared.options
     }
@@ -486,7 +488,7 @@ impl Drop for Stream {
     }
 }
 
-/// Owns all watchers and moves them.
+/// The worker that owns and advances all watchers.
 pub struct HubWorker {
     shared: Arc<Shared>,
     core: Core,
@@ -507,25 +509,26 @@ impl HubWorker {
     }
 }
 
-impl Work for HubWorker {
+impl BackgroundWorker for HubWorker {
     fn step(&mut self) -> bool {
         if self.has_ended {
             return false;
         }
-        let (has_new_rights, sets, jumped, commands, is_closed) = {
+        let (permissions_changed, sets, jumped, commands, is_closed) = {
             let mut inbox = self.shared.inbox.lock();
             inbox.bytes = 0;
             (
-                std::mem::take(&mut inbox.has_new_rights),
+                std::mem::take(&mut inbox.permissions_changed),
                 std::mem::take(&mut inbox.published),
                 std::mem::take(&mut inbox.jumped),
                 std::mem::take(&mut inbox.commands),
                 inbox.is_closed,
             )
         };
-        let has_input = has_new_rights || !sets.is_empty() || !commands.is_empty() || jumped > 0;
-        if has_new_rights {
-            self.core.rights_changed();
+        let has_input =
+            permissions_changed || !sets.is_empty() || !commands.is_empty() || jumped > 0;
+        if permissions_changed {
+            self.core.permissions_changed();
         }
         match self.core.step(sets, jumped, commands, self.clock.now()) {
             Ok(_) if is_closed => {
@@ -534,7 +537,7 @@ impl Work for HubWorker {
             }
             Ok(has_worked) => has_worked || has_input,
             Err(error) => {
-                self.end(End::Fault);
+                self.end(End::StoreFailed);
                 self.shared.fail(format!(
                     "watches ended, because the store's history cannot be read: {}",
                     crate::types::error_chain(&error)
@@ -548,19 +551,19 @@ impl Work for HubWorker {
         if self.has_ended {
             return false;
         }
-        // If a reader made room while the last step queued more, there is work without a command.
+        // If a reader drained its queue during the last step, there is work without a command.
         if self.core.has_work(self.clock.now()) {
             return true;
         }
         let due = self.core.next_tick();
         let mut inbox = self.shared.inbox.lock();
         loop {
-            let has_listeners = self.shared.stats.streams.load(Ordering::Relaxed) > 0;
+            let has_streams = self.shared.stats.streams.load(Ordering::Relaxed) > 0;
             let is_idle =
-                !has_listeners && inbox.published.len() <= IDLE_SETS && inbox.bytes <= IDLE_BYTES;
+                !has_streams && inbox.published.len() <= IDLE_SETS && inbox.bytes <= IDLE_BYTES;
             if inbox.is_closed
                 || !inbox.commands.is_empty()
-                || inbox.has_new_rights
+                || inbox.permissions_changed
                 || inbox.jumped > 0
                 || !(inbox.published.is_empty() || is_idle)
             {
@@ -570,11 +573,11 @@ impl Work for HubWorker {
                 self.shared.ready.wait(&mut inbox);
                 continue;
             };
-            let left = due.saturating_sub(self.clock.now());
-            if left.is_zero() {
+            let remaining = due.saturating_sub(self.clock.now());
+            if remaining.is_zero() {
                 return true;
             }
-            self.shared.ready.wait_for(&mut inbox, left);
+            self.shared.ready.wait_for(&mut inbox, remaining);
         }
     }
 
@@ -585,7 +588,7 @@ impl Work for HubWorker {
         let inbox = self.shared.inbox.lock();
         inbox.is_closed
             || !inbox.commands.is_empty()
-            || inbox.has_new_rights
+            || inbox.permissions_changed
             || inbox.jumped > 0
             || !inbox.published.is_empty()
             || self.core.has_work(self.clock.now())

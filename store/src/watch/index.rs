@@ -1,7 +1,7 @@
-//! From a key to the numbers of all ranges that contain it.
+//! Maps a key to the IDs of all ranges that contain it.
 //!
-//! Nearly all watchers want exact keys or prefixes, which cost a hash look-up (one for each length of prefix in use).
-//! Other ranges cost an interval search, and ranges over everything are in a list.
+//! Almost all watchers use exact keys or prefixes, which cost one hash lookup per prefix length in use. Other ranges
+//! need an interval search, and ranges that cover all keys are kept in a list.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -10,13 +10,13 @@ use smallvec::SmallVec;
 
 use super::interest::KeyRange;
 
-type Numbers = SmallVec<[usize; 2]>;
+type Ids = SmallVec<[usize; 2]>;
 
-/// Ranges by number.
+/// An index of key ranges.
 #[derive(Default)]
 pub(super) struct Index {
-    exact: HashMap<Bytes, Numbers>,
-    prefixes: HashMap<Bytes, Numbers>,
+    exact: HashMap<Bytes, Ids>,
+    prefixes: HashMap<Bytes, Ids>,
     /// How many distinct prefixes of each length there are.
     lengths: BTreeMap<usize, usize>,
     intervals: Intervals,
@@ -24,43 +24,43 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// Adds a range under a number that no other range has.
-    pub(super) fn insert(&mut self, range: &KeyRange, number: usize) {
+    /// Adds a range with a unique ID.
+    pub(super) fn insert(&mut self, range: &KeyRange, id: usize) {
         match range {
-            KeyRange::One(key) => self.exact.entry(key.clone()).or_default().push(number),
+            KeyRange::One(key) => self.exact.entry(key.clone()).or_default().push(id),
             KeyRange::Prefix(prefix) => {
-                let numbers = self.prefixes.entry(prefix.clone()).or_default();
-                if numbers.is_empty() {
+                let ids = self.prefixes.entry(prefix.clone()).or_default();
+                if ids.is_empty() {
                     *self.lengths.entry(prefix.len()).or_default() += 1;
                 }
-                numbers.push(number);
+                ids.push(id);
             }
             KeyRange::Between(from, to) => {
                 self.intervals.insert(Interval {
                     from: from.clone(),
                     to: Some(to.clone()),
-                    number: Some(number),
+                    id: Some(id),
                 });
             }
             KeyRange::From(from) => {
                 self.intervals.insert(Interval {
                     from: from.clone(),
                     to: None,
-                    number: Some(number),
+                    id: Some(id),
                 });
             }
-            KeyRange::All => self.all.push(number),
+            KeyRange::All => self.all.push(id),
         }
     }
 
-    /// Takes a range out again.
-    pub(super) fn remove(&mut self, range: &KeyRange, number: usize) {
+    /// Removes a range.
+    pub(super) fn remove(&mut self, range: &KeyRange, id: usize) {
         match range {
             KeyRange::One(key) => {
-                remove_from(&mut self.exact, key, number);
+                remove_from(&mut self.exact, key, id);
             }
             KeyRange::Prefix(prefix) => {
-                if remove_from(&mut self.prefixes, prefix, number)
+                if remove_from(&mut self.prefixes, prefix, id)
                     && let Some(count) = self.lengths.get_mut(&prefix.len())
                 {
                     *count -= 1;
@@ -69,40 +69,38 @@ impl Index {
                     }
                 }
             }
-            KeyRange::Between(from, _) | KeyRange::From(from) => {
-                self.intervals.remove(from, number)
-            }
-            KeyRange::All => self.all.retain(|known| *known != number),
+            KeyRange::Between(from, _) | KeyRange::From(from) => self.intervals.remove(from, id),
+            KeyRange::All => self.all.retain(|known| *known != id),
         }
     }
 
     /// Calls `found` once for each range that contains the key.
     pub(super) fn for_each(&self, key: &[u8], mut found: impl FnMut(usize)) {
         if !self.exact.is_empty()
-            && let Some(numbers) = self.exact.get(key)
+            && let Some(ids) = self.exact.get(key)
         {
-            numbers.iter().for_each(|number| found(*number));
+            ids.iter().for_each(|id| found(*id));
         }
         for length in self.lengths.keys() {
             let Some(start) = key.get(..*length) else {
                 break;
             };
-            if let Some(numbers) = self.prefixes.get(start) {
-                numbers.iter().for_each(|number| found(*number));
+            if let Some(ids) = self.prefixes.get(start) {
+                ids.iter().for_each(|id| found(*id));
             }
         }
         self.intervals.for_each(key, &mut found);
-        self.all.iter().for_each(|number| found(*number));
+        self.all.iter().for_each(|id| found(*id));
     }
 }
 
-/// Returns whether the key is gone from the map.
-fn remove_from(map: &mut HashMap<Bytes, Numbers>, key: &Bytes, number: usize) -> bool {
-    let Some(numbers) = map.get_mut(key) else {
+/// Returns whether the key was removed from the map.
+fn remove_from(map: &mut HashMap<Bytes, Ids>, key: &Bytes, id: usize) -> bool {
+    let Some(ids) = map.get_mut(key) else {
         return false;
     };
-    numbers.retain(|known| *known != number);
-    let is_gone = numbers.is_empty();
+    ids.retain(|known| *known != id);
+    let is_gone = ids.is_empty();
     if is_gone {
         map.remove(key);
     }
@@ -111,25 +109,25 @@ fn remove_from(map: &mut HashMap<Bytes, Numbers>, key: &Bytes, number: usize) ->
 
 struct Interval {
     from: Bytes,
-    /// Excluded; none for no end.
+    /// Exclusive. `None` means unbounded.
     to: Option<Bytes>,
-    /// None once it was removed.
-    number: Option<usize>,
+    /// `None` once the interval has been removed.
+    id: Option<usize>,
 }
 
 impl Interval {
-    fn ends_behind(&self, key: &[u8]) -> bool {
+    fn ends_after(&self, key: &[u8]) -> bool {
         self.to.as_ref().is_none_or(|to| key < &to[..])
     }
 
     fn reaches_further_than(&self, other: &Self) -> bool {
-        other.to.as_ref().is_some_and(|to| self.ends_behind(to))
+        other.to.as_ref().is_some_and(|to| self.ends_after(to))
     }
 }
 
 /// An implicit balanced tree over a sorted list, rebuilt when enough has changed. Newer intervals are scanned.
 ///
-/// General ranges are rare, so this favours little code over the best bound for changes.
+/// General ranges are rare, so this favors simple code over optimal update cost.
 #[derive(Default)]
 struct Intervals {
     sorted: Vec<Interval>,
@@ -145,13 +143,13 @@ impl Intervals {
         self.rebuild_if_due();
     }
 
-    fn remove(&mut self, from: &Bytes, number: usize) {
-        if let Some(place) = self
+    fn remove(&mut self, from: &Bytes, id: usize) {
+        if let Some(position) = self
             .fresh
             .iter()
-            .position(|interval| interval.number == Some(number))
+            .position(|interval| interval.id == Some(id))
         {
-            self.fresh.swap_remove(place);
+            self.fresh.swap_remove(position);
             return;
         }
         let first = self
@@ -161,8 +159,8 @@ impl Intervals {
             .iter_mut()
             .take_while(|interval| interval.from == *from);
         for interval in same_start {
-            if interval.number == Some(number) {
-                interval.number = None;
+            if interval.id == Some(id) {
+                interval.id = None;
                 self.removed += 1;
             }
         }
@@ -174,7 +172,7 @@ impl Intervals {
         if self.fresh.len() <= allowed && self.removed <= allowed {
             return;
         }
-        self.sorted.retain(|interval| interval.number.is_some());
+        self.sorted.retain(|interval| interval.id.is_some());
         self.sorted.append(&mut self.fresh);
         self.sorted.sort_by(|a, b| a.from.cmp(&b.from));
         self.removed = 0;
@@ -204,8 +202,8 @@ impl Intervals {
     fn for_each(&self, key: &[u8], found: &mut impl FnMut(usize)) {
         self.search(0, self.sorted.len(), key, found);
         for interval in &self.fresh {
-            if key >= &interval.from[..] && interval.ends_behind(key) {
-                interval.number.into_iter().for_each(&mut *found);
+            if key >= &interval.from[..] && interval.ends_after(key) {
+                interval.id.into_iter().for_each(&mut *found);
             }
         }
     }
@@ -215,14 +213,14 @@ impl Intervals {
             return;
         }
         let middle = start.midpoint(end);
-        if !self.sorted[self.furthest[middle]].ends_behind(key) {
+        if !self.sorted[self.furthest[middle]].ends_after(key) {
             return;
         }
         self.search(start, middle, key, found);
         let interval = &self.sorted[middle];
         if key >= &interval.from[..] {
-            if interval.ends_behind(key) {
-                interval.number.into_iter().for_each(&mut *found);
+            if interval.ends_after(key) {
+                interval.id.into_iter().for_each(&mut *found);
             }
             self.search(middle + 1, end, key, found);
         }
@@ -264,33 +262,33 @@ mod tests {
             let mut random = StdRng::seed_from_u64(seed);
             let mut index = Index::default();
             let mut model: BTreeMap<usize, KeyRange> = BTreeMap::new();
-            for number in 0..1000 {
+            for id in 0..1000 {
                 if let Some(range) = random_range(&mut random) {
-                    index.insert(&range, number);
-                    model.insert(number, range);
+                    index.insert(&range, id);
+                    model.insert(id, range);
                 }
                 if random.random_bool(0.4)
-                    && let Some(number) = model
+                    && let Some(id) = model
                         .keys()
                         .nth(random.random_range(0..model.len().max(1)))
                         .copied()
-                    && let Some(range) = model.remove(&number)
+                    && let Some(range) = model.remove(&id)
                 {
-                    index.remove(&range, number);
+                    index.remove(&range, id);
                 }
                 let key = random_key(&mut random);
                 let mut found = Vec::new();
-                index.for_each(&key, |number| found.push(number));
+                index.for_each(&key, |id| found.push(id));
                 found.sort_unstable();
                 let expected: Vec<usize> = model
                     .iter()
                     .filter(|(_, range)| range.contains(&key))
-                    .map(|(number, _)| *number)
+                    .map(|(id, _)| *id)
                     .collect();
                 assert_eq!(found, expected, "seed {seed}, key {key:?}");
             }
-            for (number, range) in model {
-                index.remove(&range, number);
+            for (id, range) in model {
+                index.remove(&range, id);
             }
             assert!(
                 index.exact.is_empty() && index.prefixes.is_empty() && index.lengths.is_empty()

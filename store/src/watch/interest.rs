@@ -1,17 +1,17 @@
-//! What a watcher wants: a range of keys and how it wants to see their changes.
+//! A watcher's interest: its key range and its delivery options.
 
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
-/// A set of keys in the forms that matching tells apart.
+/// A key range, classified for fast matching.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyRange {
     /// Exactly this key.
     One(Bytes),
     /// Every key that starts with this.
     Prefix(Bytes),
-    /// From the first (included) to the second (excluded).
+    /// From the first key (inclusive) to the second (exclusive).
     Between(Bytes, Bytes),
     /// From this key on.
     From(Bytes),
@@ -20,14 +20,14 @@ pub enum KeyRange {
 }
 
 impl KeyRange {
-    /// The range that a request names by etcd's convention; none if it is empty.
+    /// Parses etcd's `key` and `range_end`. Returns `None` if the range is empty.
     ///
     /// The keys are copied: a slice of the request would pin its whole buffer for the life of the watcher.
     pub fn new(key: &[u8], range_end: &[u8]) -> Option<Self> {
         let key = if key.is_empty() { b"\0" } else { key };
         Some(match range_end {
             [] => Self::One(Bytes::copy_from_slice(key)),
-            // No key is empty, so "from \0 on" leaves none out.
+            // No key is empty, so "from \0 on" covers all keys.
             [0] if key == b"\0" => Self::All,
             [0] => Self::From(Bytes::copy_from_slice(key)),
             end if key >= end => return None,
@@ -36,7 +36,7 @@ impl KeyRange {
         })
     }
 
-    /// The range as a request names it.
+    /// Returns the range as etcd's `key` and `range_end`.
     pub(super) fn bounds(&self) -> (&[u8], Cow<'_, [u8]>) {
         match self {
             Self::One(key) => (&key[..], Cow::Borrowed(&b""[..])),
@@ -47,7 +47,7 @@ impl KeyRange {
         }
     }
 
-    /// The length of its keys.
+    /// Returns the total length of the bounds.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::One(key) | Self::Prefix(key) | Self::From(key) => key.len(),
@@ -56,7 +56,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether the key belongs to it.
+    /// Returns whether the range contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Self::One(one) => key == one,
@@ -68,7 +68,7 @@ impl KeyRange {
     }
 }
 
-/// The end of the range of all keys with a prefix.
+/// Returns the `range_end` that selects all keys with `prefix`.
 pub fn end_of_prefix(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -80,7 +80,7 @@ pub fn end_of_prefix(prefix: &[u8]) -> Vec<u8> {
     vec![0]
 }
 
-/// Whether `end` is the first key after all that start with `key`.
+/// Returns whether `end` is the first key after all that start with `key`.
 fn is_end_of_prefix(key: &[u8], end: &[u8]) -> bool {
     let Some(last) = key.iter().rposition(|byte| *byte != 0xff) else {
         return false;
@@ -88,21 +88,21 @@ fn is_end_of_prefix(key: &[u8], end: &[u8]) -> bool {
     end.len() == last + 1 && end[..last] == key[..last] && end[last] == key[last] + 1
 }
 
-/// Watchers with equal interests receive the same bytes, so these are found and built once for all of them.
+/// A key range with delivery options. Watchers with equal interests share the matching and encoding of their events.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Interest {
-    /// Which keys.
+pub(crate) struct Interest {
+    /// The keys to watch.
     pub range: KeyRange,
-    /// Puts are not reported.
-    pub without_puts: bool,
-    /// Deletes are not reported.
-    pub without_deletes: bool,
-    /// Each event carries what was there before.
-    pub with_previous: bool,
-    /// A response that is too long may come in pieces.
+    /// Whether to filter out put events.
+    pub no_put: bool,
+    /// Whether to filter out delete events.
+    pub no_delete: bool,
+    /// Whether events include the previous key-value pair.
+    pub prev_kv: bool,
+    /// Whether large responses may be fragmented.
     pub fragment: bool,
-    /// The reader is inside the node: it gets records, not bytes for a socket.
-    pub is_inside: bool,
+    /// Whether the watcher is in-process, and receives records instead of encoded bytes.
+    pub is_local: bool,
 }
 
 #[cfg(test)]
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_named_again_as_it_was() {
+    fn bounds_round_trip() {
         let ranges: [(&[u8], &[u8]); 6] = [
             (b"a", b""),
             (b"a/", b"a0"),

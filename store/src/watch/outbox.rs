@@ -1,4 +1,4 @@
-//! What waits to be sent on one stream, handed from the hub's thread to the connection's.
+//! The send queue of a stream, which passes items from the hub's thread to the connection's.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,33 +8,33 @@ use std::task::Waker;
 use holdfast_state::types::auth_error::AuthError;
 use parking_lot::Mutex;
 
-use super::budget::Room;
+use super::budget::Budget;
 use super::frame::Payload;
 
-/// Bookkeeping of one item, on top of its payload.
+/// The memory overhead per item.
 const ITEM_BYTES: usize = 96;
-/// How many requests may wait for the hub. Beyond that, none is read from the connection.
-const REQUESTS_MAX: usize = 256;
+/// The maximum number of requests waiting for the hub. Beyond it, no more are read from the connection.
+const MAX_PENDING_REQUESTS: usize = 256;
 
-/// One thing to say on a stream. The order of items is part of the contract.
+/// An item to send on a stream. The order of items is part of the contract.
 #[derive(Debug)]
 pub enum Item {
     /// The same events for several watchers: one response each.
     Events(Events),
-    /// Something about one watcher, or all.
+    /// A notice about one watcher or the whole stream.
     Notice(Notice),
 }
 
 /// Events for the watchers of one interest on one stream.
 #[derive(Debug)]
 pub struct Events {
-    /// Which watchers.
+    /// The receiving watchers.
     pub watch_ids: Arc<Vec<i64>>,
-    /// They have now seen everything up to here.
+    /// The watchers have now received all events up to this revision.
     pub revision: i64,
-    /// The raft term.
+    /// The Raft term.
     pub term: u64,
-    /// More of the same response follows.
+    /// Whether more fragments of this response follow.
     pub has_more: bool,
     /// The events.
     pub payload: Arc<Payload>,
@@ -43,72 +43,72 @@ pub struct Events {
 /// A response without events.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// The watcher that it is about; -1 for the whole stream.
+    /// The watch ID, or -1 for the whole stream.
     pub watch_id: i64,
     /// The store's revision.
     pub revision: i64,
-    /// The raft term.
+    /// The Raft term.
     pub term: u64,
-    /// What it says.
+    /// The type of notice.
     pub kind: NoticeKind,
 }
 
-/// What a notice says.
+/// The type of a notice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoticeKind {
-    /// The watcher exists.
+    /// The watcher was created.
     Created,
-    /// The watcher could not be made.
-    Refused(Refused),
-    /// The watcher ended, as was asked.
+    /// The create request was rejected.
+    Rejected(WatchRejection),
+    /// The watcher was cancelled at the client's request.
     Canceled,
-    /// The watcher ended because history up to here is gone.
+    /// The watcher was cancelled because history is compacted up to this revision.
     Compacted(i64),
-    /// The watcher ended because its client may no longer read all of its keys.
+    /// The watcher was cancelled because its client may no longer read all of its keys.
     Forbidden(AuthError),
     /// Everything up to the notice's revision was sent.
     Progress,
 }
 
-/// Why a watcher was not made.
+/// Why a create request was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum WatchRejection {
     /// A negative start revision.
-    Revision,
-    /// The range holds no key.
+    InvalidRevision,
+    /// The range is empty.
     EmptyRange,
-    /// The id is in use on this stream.
+    /// The ID is already in use on this stream.
     DuplicateId,
-    /// The existing watchers take all the memory that watchers may take.
-    TooMany,
+    /// The memory limit for watchers has been reached.
+    TooManyWatchers,
     /// The client may not read all of the keys.
     Denied(AuthError),
-    /// The range has keys of the resource API, and the client may not see those.
-    Hidden,
+    /// The range includes keys of the Kubernetes API, which the client may not read.
+    RegistryGuarded,
 }
 
 /// Why the hub ended a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The node is going down.
+    /// The node is shutting down.
     Stopped,
     /// The store could not be read.
-    Fault,
+    StoreFailed,
 }
 
-/// What [`super::Stream::take`] found.
+/// The result of [`super::Stream::take`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Taken {
-    /// Items were handed over.
+pub enum TakeResult {
+    /// Items were returned.
     Items,
-    /// Nothing yet; the waker will be called.
+    /// The queue is empty, and the waker is registered.
     Nothing,
-    /// Nothing, and nothing will come.
+    /// The queue is empty, and the stream has ended.
     End(End),
 }
 
 impl Item {
-    /// The bytes that it counts for in its queue. Payloads are shared, so it really takes less.
+    /// Returns the size that counts against the queue limit. Actual use is lower, because payloads are shared.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Events(events) => ITEM_BYTES + events.payload.len(),
@@ -120,14 +120,14 @@ impl Item {
 /// The queue of a stream, bounded by bytes.
 pub(super) struct Outbox {
     state: Mutex<State>,
-    room: Arc<Room>,
-    /// The bytes of all items that were queued, or are about to be, and are not sent yet.
+    budget: Arc<Budget>,
+    /// The size of all items that are staged or queued, and not sent yet.
     bytes: AtomicUsize,
     items: AtomicUsize,
-    /// Something was not queued for lack of room: the hub wants to be told when there is room.
+    /// Whether the hub found the queue full and must be notified when it drains.
     is_awaited: AtomicBool,
     requests: AtomicUsize,
-    /// The stream has watchers, and all of them were told everything that the hub has told any watcher.
+    /// Whether the stream has watchers, and all of them have every event up to the hub's revision.
     is_complete: AtomicBool,
 }
 
@@ -139,10 +139,10 @@ struct State {
 }
 
 impl Outbox {
-    pub(super) fn new(room: Arc<Room>) -> Self {
+    pub(super) fn new(budget: Arc<Budget>) -> Self {
         Self {
             state: Mutex::new(State::default()),
-            room,
+            budget,
             bytes: AtomicUsize::new(0),
             items: AtomicUsize::new(0),
             is_awaited: AtomicBool::new(false),
@@ -151,20 +151,20 @@ impl Outbox {
         }
     }
 
-    /// Hub: whether another response may be queued.
-    pub(super) fn has_room(&self) -> bool {
-        self.bytes() < self.room.of_stream()
+    /// Hub: returns whether another response may be queued.
+    pub(super) fn has_capacity(&self) -> bool {
+        self.bytes() < self.budget.stream_limit()
     }
 
-    /// Hub: counts an item that [`Outbox::extend`] will add.
+    /// Hub: accounts for an item that [`Outbox::extend`] will add.
     pub(super) fn reserve(&self, item: &Item) {
         self.bytes.fetch_add(item.bytes(), Ordering::SeqCst);
         self.items.fetch_add(1, Ordering::Relaxed);
-        self.room.take(ITEM_BYTES);
+        self.budget.take(ITEM_BYTES);
     }
 
-    /// Hub: adds items that were counted before. `requests` is how many requests the hub has seen; their answers are
-    /// among the items. Returns the waker of the reader, if it sleeps.
+    /// Hub: adds reserved items. `requests` is the number of requests processed, whose responses are among the items.
+    /// Returns the reader's waker, if it is waiting.
     pub(super) fn extend(&self, items: &mut Vec<Item>, requests: usize) -> Option<Waker> {
         let mut state = self.state.lock();
         state.items.extend(items.drain(..));
@@ -172,16 +172,16 @@ impl Outbox {
         state.waker.take()
     }
 
-    /// Hub: nothing comes any more.
+    /// Hub: ends the stream.
     pub(super) fn end(&self, end: End) -> Option<Waker> {
         let mut state = self.state.lock();
         state.end.get_or_insert(end);
         state.waker.take()
     }
 
-    /// Hub: asks to be told when there is room; false if there is some already.
-    pub(super) fn await_room(&self) -> bool {
-        // Flag first, then bytes; the reader does it the other way round. So one of the two sees the other.
+    /// Hub: requests a notification when the queue drains. Returns false if it has already drained.
+    pub(super) fn await_capacity(&self) -> bool {
+        // Set the flag, then read the size; the reader does the opposite. So at least one of them sees the other.
         self.is_awaited.store(true, Ordering::SeqCst);
         if self.has_drained() {
             !self.is_awaited.swap(false, Ordering::SeqCst)
@@ -190,69 +190,68 @@ impl Outbox {
         }
     }
 
-    /// Hub: says whether every watcher of the stream was told everything. Says true only after all of that is in the
-    /// queue, and false before the request that causes this counts as seen, and before the hub tells other watchers
-    /// more.
+    /// Hub: sets whether all watchers of the stream are up to date. Set it to true only after their events are queued.
+    /// Set it to false before the request that causes this counts as processed, and before other watchers receive more.
     pub(super) fn set_complete(&self, is_complete: bool) {
         self.is_complete.store(is_complete, Ordering::SeqCst);
     }
 
-    /// Reader: takes everything, or registers the waker if there is nothing.
-    pub(super) fn take(&self, into: &mut VecDeque<Item>, waker: &Waker) -> Taken {
+    /// Reader: takes all items, or registers the waker if there are none.
+    pub(super) fn take(&self, into: &mut VecDeque<Item>, waker: &Waker) -> TakeResult {
         let mut state = self.state.lock();
         if !state.items.is_empty() {
             into.append(&mut state.items);
-            return Taken::Items;
+            return TakeResult::Items;
         }
-        // An idle stream holds no memory for what once waited.
+        // An idle stream releases its buffer.
         if state.items.capacity() > 16 {
             state.items = VecDeque::new();
         }
         if let Some(end) = state.end {
-            return Taken::End(end);
+            return TakeResult::End(end);
         }
         match &mut state.waker {
             Some(known) => known.clone_from(waker),
             None => state.waker = Some(waker.clone()),
         }
-        Taken::Nothing
+        TakeResult::Nothing
     }
 
-    /// Reader: takes everything, if no request is open and every watcher was told everything.
+    /// Reader: takes all items if no request is pending and all watchers are up to date.
     pub(super) fn take_if_complete(&self, into: &mut VecDeque<Item>) -> bool {
         let mut state = self.state.lock();
-        // Look at the requests first: when a request counts as seen, the hub already knows the watcher that it made.
+        // Check the requests first: once a request counts as processed, the flag reflects the watcher that it created.
         let is_open = self.requests.load(Ordering::SeqCst) > 0;
         let is_complete = self.is_complete.load(Ordering::SeqCst);
-        if is_open || !is_complete || state.end.is_some() || into.len() >= REQUESTS_MAX {
+        if is_open || !is_complete || state.end.is_some() || into.len() >= MAX_PENDING_REQUESTS {
             return false;
         }
         into.append(&mut state.items);
         true
     }
 
-    /// Reader: an item has gone out. True if the hub waits for room and there is some now.
+    /// Reader: releases a sent item. Returns true if the hub is waiting for the queue to drain and it now has.
     pub(super) fn sent(&self, item: &Item) -> bool {
         self.bytes.fetch_sub(item.bytes(), Ordering::SeqCst);
         self.items.fetch_sub(1, Ordering::Relaxed);
-        self.room.give_back(ITEM_BYTES);
+        self.budget.release(ITEM_BYTES);
         self.is_awaited.load(Ordering::SeqCst)
             && self.has_drained()
             && self.is_awaited.swap(false, Ordering::SeqCst)
     }
 
-    /// Reader: counts a request, which the hub will count down.
-    pub(super) fn request_made(&self) {
+    /// Reader: counts a pending request. The hub decrements the count.
+    pub(super) fn count_request(&self) {
         self.requests.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Reader: whether more requests may be read.
-    pub(super) fn takes_requests(&self) -> bool {
-        self.requests.load(Ordering::SeqCst) < REQUESTS_MAX && self.has_room()
+    /// Reader: returns whether more requests may be read.
+    pub(super) fn accepts_requests(&self) -> bool {
+        self.requests.load(Ordering::SeqCst) < MAX_PENDING_REQUESTS && self.has_capacity()
     }
 
     fn has_drained(&self) -> bool {
-        self.bytes() <= self.room.of_stream() / 2
+        self.bytes() <= self.budget.stream_limit() / 2
     }
 
     fn bytes(&self) -> usize {
@@ -261,9 +260,9 @@ impl Outbox {
 }
 
 impl Drop for Outbox {
-    /// Gives back the room of items that were never sent.
+    /// Releases the budget of items that were never sent.
     fn drop(&mut self) {
-        self.room.give_back(*self.items.get_mut() * ITEM_BYTES);
+        self.budget.release(*self.items.get_mut() * ITEM_BYTES);
     }
 }
 
@@ -281,7 +280,7 @@ mod tests {
     }
 
     fn outbox() -> Outbox {
-        Outbox::new(Room::new(usize::MAX, ITEM_BYTES))
+        Outbox::new(Budget::new(usize::MAX, ITEM_BYTES))
     }
 
     fn queue(outbox: &Outbox) {
@@ -290,21 +289,21 @@ mod tests {
     }
 
     #[test]
-    fn the_hub_is_told_once_when_the_reader_makes_room() {
+    fn the_hub_is_notified_once_when_the_queue_drains() {
         let outbox = outbox();
         queue(&outbox);
         queue(&outbox);
         assert!(
-            outbox.await_room(),
-            "the queue is full, so the reader will tell"
+            outbox.await_capacity(),
+            "the queue is full, so the reader will notify"
         );
-        assert!(!outbox.sent(&progress()), "one is too many still");
+        assert!(!outbox.sent(&progress()), "the queue has not drained yet");
         assert!(outbox.sent(&progress()));
         queue(&outbox);
-        assert!(!outbox.sent(&progress()), "it tells once");
+        assert!(!outbox.sent(&progress()), "it notifies only once");
         assert!(
-            !outbox.await_room(),
-            "the reader was first, so it will not tell"
+            !outbox.await_capacity(),
+            "the reader was first, so it will not notify"
         );
         queue(&outbox);
         assert!(!outbox.sent(&progress()));
@@ -313,42 +312,42 @@ mod tests {
     #[test]
     fn requests_are_read_only_while_hub_and_reader_keep_up() {
         let outbox = outbox();
-        (0..REQUESTS_MAX).for_each(|_| outbox.request_made());
-        assert!(!outbox.takes_requests());
+        (0..MAX_PENDING_REQUESTS).for_each(|_| outbox.count_request());
+        assert!(!outbox.accepts_requests());
         outbox.extend(&mut Vec::new(), 1);
-        assert!(outbox.takes_requests());
+        assert!(outbox.accepts_requests());
         queue(&outbox);
-        assert!(!outbox.takes_requests());
+        assert!(!outbox.accepts_requests());
     }
 
     #[test]
     fn a_stream_is_complete_only_without_open_requests_and_before_its_end() {
-        let outbox = Outbox::new(Room::new(1 << 20, 1 << 20));
+        let outbox = Outbox::new(Budget::new(1 << 20, 1 << 20));
         let mut taken = VecDeque::new();
         assert!(!outbox.take_if_complete(&mut taken), "not yet");
         outbox.set_complete(true);
         assert!(outbox.take_if_complete(&mut taken));
-        outbox.request_made();
+        outbox.count_request();
         outbox.reserve(&progress());
-        assert!(!outbox.take_if_complete(&mut taken), "something is asked");
+        assert!(!outbox.take_if_complete(&mut taken), "a request is pending");
         outbox.extend(&mut vec![progress()], 1);
         assert!(outbox.take_if_complete(&mut taken));
-        assert_eq!(taken.len(), 1, "the answer to that comes first");
+        assert_eq!(taken.len(), 1, "its response comes first");
         outbox.set_complete(false);
-        assert!(!outbox.take_if_complete(&mut taken), "a watcher came");
+        assert!(!outbox.take_if_complete(&mut taken), "a watcher was added");
         outbox.set_complete(true);
         outbox.end(End::Stopped);
-        assert!(!outbox.take_if_complete(&mut taken), "it is over");
+        assert!(!outbox.take_if_complete(&mut taken), "the stream has ended");
     }
 
     #[test]
     fn a_dropped_stream_frees_its_memory() {
-        let room = Room::new(10 * ITEM_BYTES, 5 * ITEM_BYTES);
-        let outbox = Outbox::new(room.clone());
+        let budget = Budget::new(10 * ITEM_BYTES, 5 * ITEM_BYTES);
+        let outbox = Outbox::new(budget.clone());
         (0..3).for_each(|_| queue(&outbox));
         outbox.sent(&progress());
-        assert_eq!(room.used(), 2 * ITEM_BYTES);
+        assert_eq!(budget.used(), 2 * ITEM_BYTES);
         drop(outbox);
-        assert_eq!(room.used(), 0);
+        assert_eq!(budget.used(), 0);
     }
 }

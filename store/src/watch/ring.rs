@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use holdfast_state::ChangeSet;
 
-/// Change sets without a gap, oldest first, bounded by bytes.
+/// Consecutive change sets, oldest first, bounded by bytes.
 pub(super) struct Ring {
     sets: VecDeque<Arc<ChangeSet>>,
     bytes: usize,
@@ -21,40 +21,41 @@ impl Ring {
         }
     }
 
-    /// Appends the next revision; the oldest make room. While no watcher lags, the ring takes only a quarter of its limit.
+    /// Appends the next revision, evicting the oldest. While no watcher lags, the ring uses only a quarter of its
+    /// limit.
     pub(super) fn push(&mut self, set: Arc<ChangeSet>, is_needed: bool) {
         let limit = if is_needed {
             self.limit
         } else {
             self.limit / 4
         };
-        self.bytes += weight(&set);
+        self.bytes += size_of_set(&set);
         self.sets.push_back(set);
         while self.bytes > limit {
             let Some(oldest) = self.sets.pop_front() else {
                 break;
             };
-            self.bytes -= weight(&oldest);
+            self.bytes -= size_of_set(&oldest);
         }
     }
 
-    /// Forgets everything.
+    /// Removes all revisions.
     pub(super) fn clear(&mut self) {
         self.sets.clear();
         self.bytes = 0;
     }
 
-    /// The memory that it takes.
+    /// Returns the memory in use.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// The oldest revision kept.
+    /// Returns the oldest retained revision.
     pub(super) fn first(&self) -> Option<i64> {
         self.sets.front().map(|set| set.revision)
     }
 
-    /// The revisions `(after, up_to]`; those that are not kept are left out.
+    /// Returns the retained revisions in `(after, up_to]`.
     pub(super) fn range(&self, after: i64, up_to: i64) -> Vec<Arc<ChangeSet>> {
         let start = self.sets.partition_point(|set| set.revision <= after);
         let end = self.sets.partition_point(|set| set.revision <= up_to);
@@ -62,8 +63,8 @@ impl Ring {
     }
 }
 
-/// The memory that a change set takes. Its records count, because they may have no other owner by now.
-pub(super) fn weight(set: &ChangeSet) -> usize {
+/// Returns the memory used by a change set. Its records count, because they may have no other owner by now.
+pub(super) fn size_of_set(set: &ChangeSet) -> usize {
     const CHANGE: usize = 160;
     let changes = set.changes.iter().map(|change| {
         let previous = change

@@ -1,4 +1,4 @@
-//! What the hub knows of a watcher and of the stream that it is on.
+//! The hub's state for watchers and streams.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,69 +11,70 @@ use crate::auth::registry_guard::WatchRule;
 
 /// A cursor in the history of some keys.
 pub(super) struct Watcher {
-    /// The hub's place for the stream.
+    /// The slot of its stream.
     pub(super) stream: usize,
-    /// Its name on the stream.
+    /// Its ID on the stream.
     pub(super) watch_id: i64,
     pub(super) interest: Arc<Interest>,
     pub(super) caller: Caller,
     /// See [`super::Create::rule`].
     pub(super) rule: WatchRule,
     pub(super) state: State,
-    /// The start revision that was asked for, or 0: before it nothing is sent, not even progress.
+    /// The requested start revision, or 0. Nothing is sent before it, not even progress.
     pub(super) not_before: i64,
     pub(super) wants_progress: bool,
-    /// Whether catching up sent it anything since the stream's last progress tick.
+    /// Whether catch-up has sent it events since the stream's last progress tick.
     pub(super) was_sent: bool,
 }
 
 impl Watcher {
-    /// The most memory that it takes, with its places in lists. Watchers that want the same share a part of it.
+    /// Returns an upper bound on its memory use, including index entries. Watchers with equal interests share part of
+    /// it.
     pub(super) fn bytes(&self) -> usize {
         const LISTS: usize = 512;
         LISTS + self.interest.range.bytes()
     }
 }
 
-/// Where a watcher's cursor is and who moves it. The cursor is the last revision that was told.
+/// The state of a watcher, with its cursor: the last revision that was delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// At the hub's revision; in a group.
-    Live,
-    /// It starts at this revision, which the hub has not reached.
+    /// At the hub's revision, and in a group.
+    Synced,
+    /// Starts at this revision, which the hub has not reached.
     Waiting(i64),
-    /// Behind, and to be brought forward.
-    Behind(i64),
-    /// Part of a running read of history.
+    /// Behind the hub's revision, and queued for catch-up.
+    Unsynced(i64),
+    /// Part of a scan in progress.
     Scanning(i64),
-    /// Behind, and the stream has no room.
-    Stuck(i64),
+    /// Behind the hub's revision, and the stream's queue is full.
+    Blocked(i64),
 }
 
-/// One stream.
+/// The hub's state for one stream.
 pub(super) struct StreamState {
-    /// Its number, which is never reused, while places are.
+    /// Its serial number. Unlike slots, these are never reused.
     pub(super) serial: u64,
     pub(super) outbox: Arc<Outbox>,
-    /// The hub's place for the shard that it is on; none if it is woken by itself.
+    /// The index of its shard, or `None` if it is woken individually.
     pub(super) shard: Option<usize>,
-    /// Watchers by id: the hub's keys.
+    /// Maps watch IDs to the hub's watcher keys.
     pub(super) watchers: HashMap<i64, u64>,
-    /// The next id that the server tries.
+    /// The next watch ID to try.
     pub(super) next_id: i64,
-    /// Items that this step has for the stream.
+    /// The items staged in this step.
     pub(super) staged: Vec<Item>,
     /// Whether it is in the list of streams to flush.
     pub(super) is_dirty: bool,
-    /// Watchers in the state `Stuck`; some may have gone.
-    pub(super) stuck: Vec<u64>,
-    /// Whether the hub waits to be told of room in the queue.
-    pub(super) awaits_room: bool,
-    /// Requests seen in this step.
+    /// Watchers in the state `Blocked`. Some may have been cancelled.
+    pub(super) blocked: Vec<u64>,
+    /// Whether the hub is waiting for the queue to drain.
+    pub(super) awaits_capacity: bool,
+    /// The number of requests processed in this step.
     pub(super) requests: usize,
-    /// When the next progress notices are due, if any watcher wants them.
+    /// When the next progress notifications are due, if any watcher requested them.
     pub(super) progress_at: Option<Duration>,
-    /// Set when progress was asked for, and the stream had watchers, all of them live and begun.
+    /// Set when progress was requested and the stream had watchers, all of them started and synced.
     pub(super) is_complete: bool,
 }
 
@@ -87,15 +88,15 @@ impl StreamState {
             next_id: 0,
             staged: Vec::new(),
             is_dirty: false,
-            stuck: Vec::new(),
-            awaits_room: false,
+            blocked: Vec::new(),
+            awaits_capacity: false,
             requests: 0,
             progress_at: None,
             is_complete: false,
         }
     }
 
-    /// To be called when a watcher came, went, or is live no more.
+    /// Clears `is_complete`. Call this when a watcher is added, removed, or stops being synced.
     pub(super) fn set_incomplete(&mut self) {
         if self.is_complete {
             self.is_complete = false;
@@ -103,7 +104,7 @@ impl StreamState {
         }
     }
 
-    /// Queues an item; it leaves with the next flush.
+    /// Stages an item for the next flush.
     pub(super) fn stage(&mut self, item: Item) {
         self.outbox.reserve(&item);
         self.staged.push(item);

@@ -43,7 +43,9 @@ pub mod snapshot;
 pub mod types;
 pub mod wal;
 
-pub use apply::{ApplyResult, BATCH_FORMAT, Options, StateMachine, check_feature_level, member_changes};
+pub use apply::{
+    ApplyResult, BATCH_FORMAT, Options, StateMachine, check_feature_level, member_changes,
+};
 pub use auth::{Auth, TokenChange};
 pub use cluster::alarms::Alarms;
 pub use cluster::members::Members;

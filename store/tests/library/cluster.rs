@@ -13,12 +13,23 @@ const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 
 async fn start_three(scheme: &str, configure: impl Fn(Builder, &str) -> Builder) -> Vec<Store> {
     let members = NAMES.map(|name| (name, peer_url(scheme)));
-    let builder = |name| Store::builder().name(name).in_memory().cluster(members.clone());
-    try_join_all(NAMES.map(|name| configure(builder(name), name).start())).await.unwrap()
+    let builder = |name| {
+        Store::builder()
+            .name(name)
+            .in_memory()
+            .cluster(members.clone())
+    };
+    try_join_all(NAMES.map(|name| configure(builder(name), name).start()))
+        .await
+        .unwrap()
 }
 
 async fn leader(stores: &[Store]) -> usize {
-    let find = async || stores.iter().position(|store| store.status().unwrap().is_leader());
+    let find = async || {
+        stores
+            .iter()
+            .position(|store| store.status().unwrap().is_leader())
+    };
     eventually_async("a leader", find).await
 }
 
@@ -46,13 +57,22 @@ async fn a_cluster_with_peer_tls_survives_the_loss_of_its_leader_but_not_of_its_
     stores.remove(0).shutdown().await;
     assert_eq!(kind(stores[0].get("color").await), ErrorKind::Unavailable);
     let write = kind(stores[0].put("color", "red").await);
-    assert!(matches!(write, ErrorKind::Unavailable | ErrorKind::UnknownOutcome));
-    assert_eq!(stores[0].range("color").serializable().await.unwrap().kvs[0].value, "green");
+    assert!(matches!(
+        write,
+        ErrorKind::Unavailable | ErrorKind::UnknownOutcome
+    ));
+    assert_eq!(
+        stores[0].range("color").serializable().await.unwrap().kvs[0].value,
+        "green"
+    );
 }
 
 #[tokio::test]
 async fn leadership_is_transferred() {
-    let stores = start_three("http", |builder, _| builder.election_timeout(Duration::from_secs(2))).await;
+    let stores = start_three("http", |builder, _| {
+        builder.election_timeout(Duration::from_secs(2))
+    })
+    .await;
     eventually_async("the transfer", async || {
         let from = leader(&stores).await;
         let to = &stores[(from + 1) % 3];
@@ -67,7 +87,11 @@ async fn leadership_is_transferred() {
 async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
     let members = [("n1", peer_url("http")), ("n2", peer_url("http"))];
     let builder = |name| Store::builder().name(name).in_memory();
-    let first = builder("n1").cluster([members[0].clone()]).start().await.unwrap();
+    let first = builder("n1")
+        .cluster([members[0].clone()])
+        .start()
+        .await
+        .unwrap();
     first.put("color", "blue").await.unwrap();
 
     let id = first.add_learner(&members[1].1).await.unwrap();
@@ -89,6 +113,12 @@ async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
 #[tokio::test]
 async fn a_member_without_a_peer_port_cannot_add_others() {
     let store = crate::in_memory().await;
-    assert_eq!(kind(store.add_member("http://127.0.0.1:1").await), ErrorKind::FailedPrecondition);
-    assert_eq!(kind(store.add_member("nonsense").await), ErrorKind::InvalidArgument);
+    assert_eq!(
+        kind(store.add_member("http://127.0.0.1:1").await),
+        ErrorKind::FailedPrecondition
+    );
+    assert_eq!(
+        kind(store.add_member("nonsense").await),
+        ErrorKind::InvalidArgument
+    );
 }

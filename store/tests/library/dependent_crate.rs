@@ -27,9 +27,17 @@ fn the_failover_example_builds_and_runs_in_a_foreign_project() {
     );
     fs::write(project.path().join("Cargo.toml"), manifest).unwrap();
     fs::create_dir(project.path().join("src")).unwrap();
-    fs::copy(store.join("examples/failover.rs"), project.path().join("src/main.rs")).unwrap();
+    fs::copy(
+        store.join("examples/failover.rs"),
+        project.path().join("src/main.rs"),
+    )
+    .unwrap();
     // The same versions as in the workspace, so that a new release of a dependency cannot break the test.
-    fs::copy(store.join("../Cargo.lock"), project.path().join("Cargo.lock")).unwrap();
+    fs::copy(
+        store.join("../Cargo.lock"),
+        project.path().join("Cargo.lock"),
+    )
+    .unwrap();
 
     let output = Command::new(env!("CARGO"))
         .args(["run", "--target-dir"])
@@ -38,6 +46,13 @@ fn the_failover_example_builds_and_runs_in_a_foreign_project() {
         .output()
         .unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(stdout.contains("blue") && stdout.contains("green"), "{stdout}");
+    assert!(
+        output.status.success(),
+        "{stdout}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(
+        stdout.contains("blue") && stdout.contains("green"),
+        "{stdout}"
+    );
 }

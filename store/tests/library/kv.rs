@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use holdfast_store::{Compare, ErrorKind, Event, Keys, LeaseId, Op, OpResponse, Page, Revision, Store};
+use holdfast_store::{
+    Compare, ErrorKind, Event, Keys, LeaseId, Op, OpResponse, Page, Revision, Store,
+};
 
 use crate::{in_memory, kind, value};
 
@@ -16,9 +18,15 @@ async fn put_get_and_delete() {
     let store = in_memory().await;
     let created = store.put("color", "red").await.unwrap();
     let modified = store.put("color", "blue").await.unwrap();
-    assert_eq!((created, modified), (Revision::FIRST.next(), created.next()));
+    assert_eq!(
+        (created, modified),
+        (Revision::FIRST.next(), created.next())
+    );
     let kv = store.get("color").await.unwrap().unwrap();
-    assert_eq!((kv.create_revision, kv.mod_revision, kv.version, kv.lease), (created, modified, 2, None));
+    assert_eq!(
+        (kv.create_revision, kv.mod_revision, kv.version, kv.lease),
+        (created, modified, 2, None)
+    );
     assert_eq!(store.delete("color").await.unwrap(), 1);
     assert_eq!(store.delete("color").await.unwrap(), 0);
     assert_eq!(value(&store, "color").await, None);
@@ -55,15 +63,30 @@ async fn pages_are_read_at_one_revision() {
         store.put(key, key).await.unwrap();
     }
     let first = store.range(Keys::all()).limit(2).await.unwrap();
-    assert_eq!((keys(&first), first.more, first.count), (vec![&b"a"[..], b"b"], true, 3));
+    assert_eq!(
+        (keys(&first), first.more, first.count),
+        (vec![&b"a"[..], b"b"], true, 3)
+    );
     store.delete("c").await.unwrap();
-    let second = store.range(Keys::all()).after("b").at(first.revision).await.unwrap();
-    assert_eq!((keys(&second), second.more, second.revision), (vec![&b"c"[..]], false, first.revision));
+    let second = store
+        .range(Keys::all())
+        .after("b")
+        .at(first.revision)
+        .await
+        .unwrap();
+    assert_eq!(
+        (keys(&second), second.more, second.revision),
+        (vec![&b"c"[..]], false, first.revision)
+    );
 
     let count = store.range(Keys::all()).limit(0).await.unwrap();
     assert_eq!((count.kvs.len(), count.count), (0, 2));
     assert!(store.range("a").after("a").await.unwrap().kvs.is_empty());
-    assert!(store.range("a").keys_only().await.unwrap().kvs[0].value.is_empty());
+    assert!(
+        store.range("a").keys_only().await.unwrap().kvs[0]
+            .value
+            .is_empty()
+    );
 }
 
 #[tokio::test]
@@ -83,18 +106,33 @@ async fn compacted_and_future_revisions_have_their_own_error_kinds() {
     let new = store.put("a", "2").await.unwrap();
     store.compact(new).await.unwrap();
     assert_eq!(kind(store.range("a").at(old).await), ErrorKind::Compacted);
-    assert_eq!(kind(store.range("a").at(new.next()).await), ErrorKind::FutureRevision);
+    assert_eq!(
+        kind(store.range("a").at(new.next()).await),
+        ErrorKind::FutureRevision
+    );
 }
 
 #[tokio::test]
 async fn a_transaction_runs_the_branch_that_its_comparisons_select() {
     let store = in_memory().await;
-    let claim = |name| store.txn().when(Compare::missing("owner")).then(Op::put("owner", name)).otherwise(Op::get("owner"));
+    let claim = |name| {
+        store
+            .txn()
+            .when(Compare::missing("owner"))
+            .then(Op::put("owner", name))
+            .otherwise(Op::get("owner"))
+    };
     let won = claim("n1").await.unwrap();
-    assert_eq!((won.succeeded, won.responses), (true, vec![OpResponse::Put]));
+    assert_eq!(
+        (won.succeeded, won.responses),
+        (true, vec![OpResponse::Put])
+    );
     let lost = claim("n2").await.unwrap();
     let owner = store.get("owner").await.unwrap().unwrap();
-    assert_eq!((lost.succeeded, lost.responses), (false, vec![OpResponse::Get(vec![owner])]));
+    assert_eq!(
+        (lost.succeeded, lost.responses),
+        (false, vec![OpResponse::Get(vec![owner])])
+    );
 
     for (compare, expected) in [
         (Compare::exists("owner"), true),
@@ -102,7 +140,10 @@ async fn a_transaction_runs_the_branch_that_its_comparisons_select() {
         (Compare::value("owner", "n1"), true),
         (Compare::value("owner", "n1").not_equal(), false),
         (Compare::mod_revision("owner", won.revision), true),
-        (Compare::create_revision("owner", won.revision.next()).less(), true),
+        (
+            Compare::create_revision("owner", won.revision.next()).less(),
+            true,
+        ),
         (Compare::version("owner", 1).greater(), false),
     ] {
         let response = store.txn().when(compare.clone()).await.unwrap();
@@ -113,13 +154,21 @@ async fn a_transaction_runs_the_branch_that_its_comparisons_select() {
 #[tokio::test]
 async fn invalid_requests_do_not_reach_the_log() {
     let store = in_memory().await;
-    let too_many = (0..129).fold(store.txn(), |txn, key| txn.then(Op::put(key.to_string(), "")));
+    let too_many = (0..129).fold(store.txn(), |txn, key| {
+        txn.then(Op::put(key.to_string(), ""))
+    });
     let errors = [
         kind(store.put("", "value").await),
         kind(store.get("").await),
         kind(store.delete("").await),
         kind(store.put("large", vec![0; 2 << 20]).await),
-        kind(store.txn().then(Op::put("a", "1")).then(Op::put("a", "2")).await),
+        kind(
+            store
+                .txn()
+                .then(Op::put("a", "1"))
+                .then(Op::put("a", "2"))
+                .await,
+        ),
         kind(too_many.await),
         kind(store.grant_lease(Duration::MAX).await),
     ];
@@ -133,16 +182,25 @@ async fn revoking_a_lease_deletes_its_keys() {
     let ttl = Duration::from_secs(600);
     let lease = store.grant_lease(ttl).await.unwrap();
     store.put("session", "open").lease(lease).await.unwrap();
-    assert_eq!(store.get("session").await.unwrap().unwrap().lease, Some(lease));
+    assert_eq!(
+        store.get("session").await.unwrap().unwrap().lease,
+        Some(lease)
+    );
     assert_eq!(store.keep_alive(lease).await.unwrap(), ttl);
     assert!(store.time_to_live(lease).await.unwrap().unwrap() <= ttl);
 
     store.revoke_lease(lease).await.unwrap();
     assert_eq!(value(&store, "session").await, None);
     assert_eq!(store.time_to_live(lease).await.unwrap(), None);
-    assert_eq!(kind(store.keep_alive(lease).await), ErrorKind::LeaseNotFound);
+    assert_eq!(
+        kind(store.keep_alive(lease).await),
+        ErrorKind::LeaseNotFound
+    );
     let unknown = LeaseId::new(1).unwrap();
-    assert_eq!(kind(store.put("a", "").lease(unknown).await), ErrorKind::LeaseNotFound);
+    assert_eq!(
+        kind(store.put("a", "").lease(unknown).await),
+        ErrorKind::LeaseNotFound
+    );
 }
 
 #[tokio::test]
@@ -159,7 +217,9 @@ async fn a_lease_that_is_not_renewed_expires() {
 #[tokio::test]
 async fn writes_work_again_after_space_is_reclaimed() {
     let directory = tempfile::tempdir().unwrap();
-    let builder = Store::builder().data_dir(directory.path().join("data")).quota(8 << 20);
+    let builder = Store::builder()
+        .data_dir(directory.path().join("data"))
+        .quota(8 << 20);
     let store = builder.start().await.unwrap();
     let value = holdfast_testkit::noise(1 << 20);
     let error = loop {
@@ -169,7 +229,10 @@ async fn writes_work_again_after_space_is_reclaimed() {
     };
     assert_eq!(error.kind(), ErrorKind::NoSpace);
     store.delete("large").await.unwrap();
-    store.compact(store.status().unwrap().revision).await.unwrap();
+    store
+        .compact(store.status().unwrap().revision)
+        .await
+        .unwrap();
     store.reclaim_space().await.unwrap();
     store.put("large", &value).await.unwrap();
 }

@@ -17,12 +17,24 @@ async fn invalid_configurations_are_rejected() {
         (memory().data_dir("data"), "data_dir()"),
         (memory().join(), "need cluster()"),
         (memory().memory_budget(1), "64 MiB"),
-        (memory().election_timeout(Duration::ZERO), "election timeout"),
+        (
+            memory().election_timeout(Duration::ZERO),
+            "election timeout",
+        ),
         (memory().cluster([("n2", "http://127.0.0.1:1")]), "\"n1\""),
         (memory().cluster([("n1", "127.0.0.1")]), "invalid"),
-        (memory().cluster([("n1", "https://127.0.0.1:1")]), "peer_tls()"),
-        (memory().cluster([("n1", "http://example.com:1")]), "listen_peer_url()"),
-        (memory().cluster([("n1", "http://127.0.0.1:1"), ("n1", "http://127.0.0.1:2")]), "duplicate"),
+        (
+            memory().cluster([("n1", "https://127.0.0.1:1")]),
+            "peer_tls()",
+        ),
+        (
+            memory().cluster([("n1", "http://example.com:1")]),
+            "listen_peer_url()",
+        ),
+        (
+            memory().cluster([("n1", "http://127.0.0.1:1"), ("n1", "http://127.0.0.1:2")]),
+            "duplicate",
+        ),
     ] {
         let error = builder.start().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
@@ -33,7 +45,10 @@ async fn invalid_configurations_are_rejected() {
 #[tokio::test]
 async fn dropping_the_store_releases_its_directory_and_its_port() {
     let directory = tempfile::tempdir().unwrap();
-    let builder = Store::builder().name("n1").data_dir(directory.path().join("data")).cluster([("n1", peer_url("http"))]);
+    let builder = Store::builder()
+        .name("n1")
+        .data_dir(directory.path().join("data"))
+        .cluster([("n1", peer_url("http"))]);
     let mut watches = Vec::new();
     for round in 0..3 {
         let store = builder.clone().start().await.unwrap();
@@ -42,7 +57,10 @@ async fn dropping_the_store_releases_its_directory_and_its_port() {
         store.put("round", round.to_string()).await.unwrap();
         changes.next().await.unwrap().unwrap();
         watches.push(changes);
-        assert_eq!(store.get("round").await.unwrap().unwrap().version, round + 1);
+        assert_eq!(
+            store.get("round").await.unwrap().unwrap().version,
+            round + 1
+        );
     }
     for mut changes in watches {
         assert_eq!(kind(changes.next().await.unwrap()), ErrorKind::Stopped);
@@ -70,10 +88,22 @@ async fn a_cancelled_start_releases_its_port() {
     let url = peer_url("http");
     let address = url.trim_start_matches("http://");
     let members = [("n1", url.clone()), ("n2", peer_url("http"))];
-    let start = tokio::spawn(Store::builder().name("n1").in_memory().cluster(members).start());
-    eventually_async("the peer port to open", async || tokio::net::TcpStream::connect(address).await).await;
+    let start = tokio::spawn(
+        Store::builder()
+            .name("n1")
+            .in_memory()
+            .cluster(members)
+            .start(),
+    );
+    eventually_async("the peer port to open", async || {
+        tokio::net::TcpStream::connect(address).await
+    })
+    .await;
     start.abort();
-    eventually_async("the peer port to close", async || TcpListener::bind(address)).await;
+    eventually_async("the peer port to close", async || {
+        TcpListener::bind(address)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -86,16 +116,33 @@ async fn a_snapshot_restores_keys_and_history() {
     assert_eq!(store.save_snapshot(&snapshot).await.unwrap(), new);
 
     let builder = Store::builder().data_dir(directory.path().join("restored"));
-    let restored = builder.clone().restore(&snapshot).await.unwrap().start().await.unwrap();
+    let restored = builder
+        .clone()
+        .restore(&snapshot)
+        .await
+        .unwrap()
+        .start()
+        .await
+        .unwrap();
     assert_eq!(value(&restored, "color").await.unwrap(), "blue");
-    assert_eq!(restored.range("color").at(old).await.unwrap().kvs[0].value, "red");
+    assert_eq!(
+        restored.range("color").at(old).await.unwrap().kvs[0].value,
+        "red"
+    );
     restored.shutdown().await;
-    assert_eq!(kind(builder.restore(&snapshot).await), ErrorKind::Io, "existing data is never overwritten");
+    assert_eq!(
+        kind(builder.restore(&snapshot).await),
+        ErrorKind::Io,
+        "existing data is never overwritten"
+    );
 }
 
 #[tokio::test]
 async fn the_store_installs_no_global_logger() {
     let _store = in_memory().await;
     assert!(!tracing::dispatcher::has_been_set());
-    assert_eq!(tracing::level_filters::STATIC_MAX_LEVEL, tracing::Level::TRACE);
+    assert_eq!(
+        tracing::level_filters::STATIC_MAX_LEVEL,
+        tracing::Level::TRACE
+    );
 }

@@ -10,14 +10,23 @@ async fn a_watch_yields_one_revision_at_a_time_from_the_time_of_the_call() {
     let store = in_memory().await;
     store.put("config/old", "").await.unwrap();
     let mut changes = store.watch(Keys::prefix("config/")).with_previous();
-    let txn = store.txn().then(Op::put("config/a", "1")).then(Op::put("config/b", "2"));
+    let txn = store
+        .txn()
+        .then(Op::put("config/a", "1"))
+        .then(Op::put("config/b", "2"));
     let revision = txn.await.unwrap().revision;
     store.put("other", "").await.unwrap();
     store.delete("config/a").await.unwrap();
 
     let events = changes.next().await.unwrap().unwrap();
-    let seen: Vec<_> = events.iter().map(|event| (&event.key()[..], event.revision())).collect();
-    assert_eq!(seen, [(&b"config/a"[..], revision), (b"config/b", revision)]);
+    let seen: Vec<_> = events
+        .iter()
+        .map(|event| (&event.key()[..], event.revision()))
+        .collect();
+    assert_eq!(
+        seen,
+        [(&b"config/a"[..], revision), (b"config/b", revision)]
+    );
     let events = changes.next().await.unwrap().unwrap();
     assert!(matches!(&events[..], [Event::Delete { previous: Some(kv), .. }] if kv.value == "1"));
 }
@@ -28,7 +37,10 @@ async fn a_watch_replays_history_until_it_is_compacted() {
     let first = store.put("a", "1").await.unwrap();
     let second = store.put("a", "2").await.unwrap();
     let replayed = store.watch("a").starting_at(Revision::FIRST).take(2);
-    let revisions: Vec<_> = replayed.map(|events| events.unwrap()[0].revision()).collect().await;
+    let revisions: Vec<_> = replayed
+        .map(|events| events.unwrap()[0].revision())
+        .collect()
+        .await;
     assert_eq!(revisions, [first, second]);
 
     store.compact(second).await.unwrap();
@@ -41,7 +53,10 @@ async fn a_watch_replays_history_until_it_is_compacted() {
 async fn a_watch_of_an_empty_range_is_rejected() {
     let store = in_memory().await;
     for keys in [Keys::one(""), Keys::between("b", "a")] {
-        assert_eq!(kind(store.watch(keys).next().await.unwrap()), ErrorKind::InvalidArgument);
+        assert_eq!(
+            kind(store.watch(keys).next().await.unwrap()),
+            ErrorKind::InvalidArgument
+        );
     }
 }
 

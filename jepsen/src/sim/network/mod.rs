@@ -25,12 +25,15 @@ use futures_util::future::{AbortHandle, Abortable, Either, select};
 use futures_util::{StreamExt, stream};
 use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
-    HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
-    SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
+    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use holdfast_store::transport::handshake::Greeter;
-use holdfast_store::transport::{Answers, Inbound, LinkError, Peer, Requests, Transport};
+use holdfast_store::internal::transport::handshake::Handshaker;
+use holdfast_store::internal::transport::{
+    Inbound, Peer, PeerError, RequestStream, ResponseStream, Transport,
+};
 use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -157,7 +160,7 @@ impl Network {
 
     /// Creates the transport for one incarnation of a member.
     #[must_use]
-    pub fn transport(&self, from: u64, greeter: Arc<Greeter>) -> Arc<dyn Transport> {
+    pub fn transport(&self, from: u64, greeter: Arc<Handshaker>) -> Arc<dyn Transport> {
         Arc::new(SimTransport {
             network: self.clone(),
             from,
@@ -439,8 +442,8 @@ fn spawn_in_callee(group: Group, future: impl Future<Output = ()> + Send + 'stat
     shared.spawn_in(group, task);
 }
 
-fn broken() -> LinkError {
-    LinkError::Broken("the connection broke (simulated)".to_owned())
+fn broken() -> PeerError {
+    PeerError::Interrupted("the connection broke (simulated)".to_owned())
 }
 
 struct SimTransport {
@@ -451,7 +454,7 @@ struct SimTransport {
 
 /// Tracks the handshakes of a member, which precede all other requests on a connection.
 struct Handshakes {
-    greeter: Arc<Greeter>,
+    greeter: Arc<Handshaker>,
     /// The incarnation of each peer at its last handshake.
     incarnations: Mutex<BTreeMap<u64, Group>>,
 }
@@ -481,29 +484,29 @@ struct Link {
 
 impl Link {
     /// Connects, and performs the handshake if necessary.
-    async fn connect(&self) -> Result<(Connection, Arc<Inbound>), LinkError> {
+    async fn connect(&self) -> Result<(Connection, Arc<Inbound>), PeerError> {
         let (connection, inbound) = self.reach().await?;
         let Handshakes {
             greeter,
             incarnations,
         } = &*self.handshakes;
         if incarnations.lock().get(&self.to) != Some(&connection.incarnation) {
-            let greeting = greeter.greet(self.to)?;
+            let greeting = greeter.begin(self.to)?;
             let reply = match self.hello(greeting.request()).await {
-                Err(error @ LinkError::Removed(_)) => {
-                    greeting.refused_for_removal();
+                Err(error @ PeerError::Removed(_)) => {
+                    greeting.rejected_as_removed();
                     return Err(error);
                 }
                 reply => reply?,
             };
-            greeter.answered(greeting, reply).await?;
+            greeter.finish(greeting, reply).await?;
             incarnations.lock().insert(self.to, connection.incarnation);
         }
         Ok((connection, inbound))
     }
 
     /// Waits until this end considers the other member reachable. Sends no message.
-    async fn reach(&self) -> Result<(Connection, Arc<Inbound>), LinkError> {
+    async fn reach(&self) -> Result<(Connection, Arc<Inbound>), PeerError> {
         let until = SimInstant::now() + CONNECT_TIMEOUT;
         loop {
             let mut changes = self.network.changes.subscribe();
@@ -533,7 +536,7 @@ impl Link {
             }
             let changed = Simulation::timeout_at(until, changes.changed()).await;
             if changed.is_err() {
-                return Err(LinkError::NotConnected(self.to));
+                return Err(PeerError::NotConnected(self.to));
             }
         }
     }
@@ -544,11 +547,11 @@ impl Link {
         request: Q,
         may_duplicate: bool,
         handler: F,
-    ) -> BoxFuture<Result<A, LinkError>>
+    ) -> BoxFuture<Result<A, PeerError>>
     where
         Q: Clone + Send + 'static,
         A: Send + 'static,
-        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, LinkError>> + Send + Sync + 'static,
+        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, PeerError>> + Send + Sync + 'static,
     {
         let link = self.clone();
         Box::pin(async move {
@@ -565,11 +568,11 @@ impl Link {
         request: Q,
         may_duplicate: bool,
         handler: F,
-    ) -> BoxFuture<Result<A, LinkError>>
+    ) -> BoxFuture<Result<A, PeerError>>
     where
         Q: Clone + Send + 'static,
         A: Send + 'static,
-        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, LinkError>> + Send + Sync + 'static,
+        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, PeerError>> + Send + Sync + 'static,
     {
         let link = self.clone();
         Box::pin(async move {
@@ -624,13 +627,16 @@ impl Link {
     /// Opens a bidirectional stream.
     fn open<Q, A, F>(
         &self,
-        requests: Requests<Q>,
+        requests: RequestStream<Q>,
         open: F,
-    ) -> BoxFuture<Result<Answers<A>, LinkError>>
+    ) -> BoxFuture<Result<ResponseStream<A>, PeerError>>
     where
         Q: Send + 'static,
         A: Send + 'static,
-        F: FnOnce(Arc<dyn Peer>, Requests<Q>) -> BoxFuture<Result<Answers<A>, LinkError>>
+        F: FnOnce(
+                Arc<dyn Peer>,
+                RequestStream<Q>,
+            ) -> BoxFuture<Result<ResponseStream<A>, PeerError>>
             + Send
             + 'static,
     {
@@ -683,7 +689,7 @@ impl Link {
                     Some(Frame::Opened) | None => Some((Err(broken()), None)),
                 }
             });
-            Ok(Box::pin(responses) as Answers<A>)
+            Ok(Box::pin(responses) as ResponseStream<A>)
         })
     }
 }
@@ -701,20 +707,20 @@ impl Drop for AbortOnDrop {
 enum Frame<T> {
     Opened,
     Item(T),
-    Failed(LinkError),
+    Failed(PeerError),
     Ended,
 }
 
-fn starting() -> LinkError {
-    LinkError::Refused("the member is starting".to_owned())
+fn starting() -> PeerError {
+    PeerError::Rejected("the member is starting".to_owned())
 }
 
 /// Converts an error to the form that the caller receives.
-fn over_the_wire<T>(response: Result<T, LinkError>) -> Result<T, LinkError> {
+fn over_the_wire<T>(response: Result<T, PeerError>) -> Result<T, PeerError> {
     response.map_err(|error| match error {
-        LinkError::Refused(reason) => LinkError::Refused(reason),
-        LinkError::Removed(by) => LinkError::Removed(by),
-        other => LinkError::Broken(other.to_string()),
+        PeerError::Rejected(reason) => PeerError::Rejected(reason),
+        PeerError::Removed(by) => PeerError::Removed(by),
+        other => PeerError::Interrupted(other.to_string()),
     })
 }
 
@@ -741,7 +747,7 @@ fn send<T>(
 
 async fn send_requests<T>(
     connection: Connection,
-    mut requests: Requests<T>,
+    mut requests: RequestStream<T>,
     sender: UnboundedSender<Sent<T>>,
 ) {
     let mut last = SimInstant::now();
@@ -754,7 +760,7 @@ async fn send_requests<T>(
 
 async fn send_responses<T: Send + 'static>(
     connection: Connection,
-    opened: Result<Answers<T>, LinkError>,
+    opened: Result<ResponseStream<T>, PeerError>,
     sender: UnboundedSender<Sent<Frame<T>>>,
 ) {
     let mut last = SimInstant::now();
@@ -812,7 +818,7 @@ fn incoming<T: Send + 'static>(
     connection: Connection,
     receiver: UnboundedReceiver<Sent<T>>,
     breaks: AbortHandle,
-) -> Requests<T> {
+) -> RequestStream<T> {
     let incoming = Incoming {
         connection,
         receiver,
@@ -844,7 +850,7 @@ fn incoming<T: Send + 'static>(
 }
 
 impl Peer for Link {
-    fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
         let link = self.clone();
         Box::pin(async move {
             let reached = link.reach().await?;
@@ -857,20 +863,20 @@ impl Peer for Link {
 
     fn append(
         &self,
-        requests: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
         self.network.count_stream(self.from, self.to);
         self.open(requests, |local, requests| local.append(requests))
     }
 
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
         self.unary(request, true, |local, request| local.vote(request))
     }
 
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
         self.unary(request, false, |local, request| {
             local.transfer_leader(request)
         })
@@ -879,29 +885,29 @@ impl Peer for Link {
     fn read_index(
         &self,
         request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.unary(request, true, |local, request| local.read_index(request))
     }
 
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
+    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
         self.unary(request, true, |local, request| local.hash(request))
     }
 
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
+    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
         self.unary(request, true, |local, request| local.leases(request))
     }
 
     fn forward(
         &self,
-        requests: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>> {
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
         self.open(requests, |local, requests| local.forward(requests))
     }
 
     fn snapshot(
         &self,
-        requests: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
         self.open(requests, |local, requests| local.snapshot(requests))
     }
 }

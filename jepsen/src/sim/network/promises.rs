@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{FutureExt, StreamExt};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::append_reply::Result as Appended;
+use holdfast_proto::peer::append_response::Result as Appended;
 use holdfast_proto::peer::{
-    AppendReply, AppendRequest, ForwardReply, ForwardRequest, HashReply, HashRequest, HelloReply,
-    HelloRequest, LeasesReply, LeasesRequest, ReadIndexReply, ReadIndexRequest, SnapshotReply,
-    SnapshotRequest, TransferLeaderReply, TransferLeaderRequest, VoteReply, VoteRequest,
-    snapshot_reply,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
+    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response as snapshot_reply,
 };
-use holdfast_store::transport::{Answers, LinkError, Peer, Requests};
+use holdfast_store::internal::transport::{Peer, PeerError, RequestStream, ResponseStream};
 use parking_lot::Mutex;
 
 /// What a member has acknowledged, and must therefore have persisted.
@@ -70,14 +70,14 @@ pub(super) struct RecordingPeer {
 }
 
 impl Peer for RecordingPeer {
-    fn hello(&self, request: HelloRequest) -> BoxFuture<Result<HelloReply, LinkError>> {
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
         self.local.hello(request)
     }
 
     fn append(
         &self,
-        requests: Requests<AppendRequest>,
-    ) -> BoxFuture<Result<Answers<AppendReply>, LinkError>> {
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
         let (member, promises) = (self.member, self.promises.clone());
         let term = Arc::new(AtomicU64::new(0));
         let request_term = Arc::clone(&term);
@@ -88,10 +88,10 @@ impl Peer for RecordingPeer {
         let call = self.local.append(Box::pin(requests));
         Box::pin(call.map(move |responses| {
             let responses = responses?.inspect(move |response| {
-                if let Ok(AppendReply {
+                if let Ok(AppendResponse {
                     result: Some(Appended::Matched(matched)),
                 }) = response
-                    && let Some(last) = &matched.last
+                    && let Some(last) = &matched.last_log_id
                 {
                     let entry = Acknowledged {
                         leader_term: term.load(Ordering::Relaxed),
@@ -101,18 +101,18 @@ impl Peer for RecordingPeer {
                     promises.acknowledged(member, entry);
                 }
             });
-            Ok(Box::pin(responses) as Answers<_>)
+            Ok(Box::pin(responses) as ResponseStream<_>)
         }))
     }
 
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteReply, LinkError>> {
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
         let (member, promises) = (self.member, self.promises.clone());
         let vote = request.vote.as_ref().filter(|_| !request.is_pre_vote);
         let vote = vote.map(|vote| (vote.term, vote.voted_for));
         let call = self.local.vote(request);
         Box::pin(call.inspect(move |response| {
             if let (
-                Ok(VoteReply {
+                Ok(VoteResponse {
                     is_granted: true, ..
                 }),
                 Some(vote),
@@ -126,44 +126,46 @@ impl Peer for RecordingPeer {
     fn transfer_leader(
         &self,
         request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderReply, LinkError>> {
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
         self.local.transfer_leader(request)
     }
 
     fn read_index(
         &self,
         request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexReply, LinkError>> {
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.local.read_index(request)
     }
 
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashReply, LinkError>> {
+    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
         self.local.hash(request)
     }
 
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesReply, LinkError>> {
+    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
         self.local.leases(request)
     }
 
     fn forward(
         &self,
-        requests: Requests<ForwardRequest>,
-    ) -> BoxFuture<Result<Answers<ForwardReply>, LinkError>> {
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
         self.local.forward(requests)
     }
 
     fn snapshot(
         &self,
-        requests: Requests<SnapshotRequest>,
-    ) -> BoxFuture<Result<Answers<SnapshotReply>, LinkError>> {
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
         let snapshots = Arc::clone(&self.snapshots);
-        let count = move |response: &Result<SnapshotReply, LinkError>| {
+        let count = move |response: &Result<SnapshotResponse, PeerError>| {
             let result = response.as_ref().map(|response| &response.result);
             if matches!(result, Ok(Some(snapshot_reply::Result::Installed(_)))) {
                 snapshots.fetch_add(1, Ordering::Relaxed);
             }
         };
         let opened = self.local.snapshot(requests);
-        Box::pin(opened.map(|responses| Ok(Box::pin(responses?.inspect(count)) as Answers<_>)))
+        Box::pin(
+            opened.map(|responses| Ok(Box::pin(responses?.inspect(count)) as ResponseStream<_>)),
+        )
     }
 }

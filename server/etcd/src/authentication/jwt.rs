@@ -4,8 +4,8 @@ use std::fs;
 use std::time::Duration;
 
 use holdfast_net::jwt;
-use holdfast_net::jwt::{Method, PrivateKey, PublicKey, Token};
-use holdfast_store::auth::Claims;
+use holdfast_net::jwt::{JwtAlgorithm, PrivateKey, PublicKey, Token};
+use holdfast_store::internal::auth::Claims;
 use ring::hmac;
 use serde_json::{Value, json};
 
@@ -36,7 +36,7 @@ impl Signer {
             found.next().map(|(_, value)| *value)
         };
         let name = option("sign-method").unwrap_or_default();
-        let Some(method) = Method::named(name) else {
+        let Some(method) = JwtAlgorithm::from_name(name) else {
             return Err(format!(
                 "its sign-method is {name:?}, and must be HS256, RS256, PS256, ES256, the same with 384, HS512, \
                  RS512, PS512 or EdDSA"
@@ -57,7 +57,7 @@ impl Signer {
             None => DEFAULT_TTL,
         };
         let (private, verification_key) = match method {
-            Method::Hmac(algorithm) => {
+            JwtAlgorithm::Hmac(algorithm) => {
                 let secret = private.filter(|secret| !secret.is_empty());
                 let secret = secret.ok_or("it needs a priv-key: the file with the secret")?;
                 (
@@ -67,14 +67,14 @@ impl Signer {
             }
             _ => {
                 let private = private
-                    .map(|pem| PrivateKey::read_for(name, &pem))
+                    .map(|pem| PrivateKey::from_pem_for(name, &pem))
                     .transpose();
                 let private =
                     private.map_err(|reason| format!("its priv-key cannot be used: {reason}"))?;
                 let parse_public_key = |pem: Vec<u8>| {
-                    let key = PublicKey::read_all(&pem)
+                    let key = PublicKey::parse_all(&pem)
                         .into_iter()
-                        .find(|key| key.fits(method));
+                        .find(|key| key.supports(method));
                     key.ok_or("its pub-key has no key in PEM format for its sign-method")
                 };
                 let key = match (&private, public.map(parse_public_key).transpose()?) {
@@ -101,12 +101,12 @@ impl Signer {
     pub(crate) fn sign(&self, user: &str, revision: u64, now: Duration) -> Option<String> {
         let expires = (now + self.lifetime).as_secs();
         let claims = json!({"username": user, "revision": revision, "exp": expires});
-        jwt::write(
+        jwt::encode(
             &json!({"alg": self.method, "typ": "JWT"}),
             &claims,
             |message| match &self.verification_key {
                 VerificationKey::Secret(key) => Some(hmac::sign(key, message).as_ref().to_vec()),
-                VerificationKey::Public(_) => self.private.as_ref()?.signature(message),
+                VerificationKey::Public(_) => self.private.as_ref()?.sign(message),
             },
         )
     }
@@ -114,12 +114,12 @@ impl Signer {
     /// Returns the claims of a token, or `None` if it is invalid or has expired.
     pub(crate) fn verify(&self, token: &str, now: Duration) -> Option<Claims> {
         // The token must not be able to choose the algorithm.
-        let token = <Token>::read(token).filter(|token| token.method() == self.method)?;
+        let token = <Token>::parse(token).filter(|token| token.algorithm() == self.method)?;
         let is_signed = match &self.verification_key {
             VerificationKey::Secret(key) => {
                 hmac::verify(key, token.message.as_bytes(), &token.signature).is_ok()
             }
-            VerificationKey::Public(key) => key.has_signed(&token),
+            VerificationKey::Public(key) => key.verifies(&token),
         };
         let claims = is_signed.then_some(token.claims)?;
         let now = now.as_secs_f64();
@@ -141,7 +141,7 @@ impl Signer {
         Some(Claims {
             user: claims["username"].as_str()?.to_owned(),
             revision: claims["revision"].as_u64()?,
-            left: remaining,
+            expires_in: remaining,
         })
     }
 }
@@ -182,7 +182,7 @@ mod tests {
         let expected = Claims {
             user: "ann".to_owned(),
             revision: 7,
-            left: Some(DEFAULT_TTL),
+            expires_in: Some(DEFAULT_TTL),
         };
         assert_eq!(issuer.verify(&token, NOW).as_ref(), Some(&expected));
         for public in publics {

@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_net::listener::Peer;
-use holdfast_net::tls::Holder;
-use holdfast_store::auth::{Caller, Session};
-use holdfast_store::raft::node::Node;
+use holdfast_net::tls::CertificateSubject;
+use holdfast_store::internal::auth::{Caller, Session};
+use holdfast_store::internal::raft::node::Node;
 use http::HeaderValue;
 use jwt::Signer;
 use parking_lot::Mutex;
@@ -86,7 +86,7 @@ impl Authenticator {
     ) -> Option<Caller> {
         let Some(token) = token else {
             let name = peer.user.clone();
-            return Some(name.map_or(Caller::Nobody, Caller::Certificate));
+            return Some(name.map_or(Caller::Anonymous, Caller::Certificate));
         };
         if let Some(session) = ConnectionAuth::for_peer(peer).token_cache.get(token) {
             return Some(Caller::Session(session));
@@ -103,7 +103,7 @@ impl Authenticator {
             }
         };
         let Some(session) = session else {
-            return Some(Caller::Stranger);
+            return Some(Caller::UnknownToken);
         };
         ConnectionAuth::for_peer(peer)
             .token_cache
@@ -125,7 +125,7 @@ struct TokenCache(Arc<Mutex<Option<CachedToken>>>);
 #[derive(Default)]
 pub(crate) struct ConnectionAuth {
     token_cache: TokenCache,
-    subject: OnceLock<Option<Holder>>,
+    subject: OnceLock<Option<CertificateSubject>>,
 }
 
 impl ConnectionAuth {
@@ -134,8 +134,8 @@ impl ConnectionAuth {
     }
 
     /// The subject of the client certificate, which need not be trusted.
-    pub(crate) fn subject(peer: &Peer) -> Option<&Holder> {
-        let parse = || Holder::of(&peer.shown.as_ref()?.certificate);
+    pub(crate) fn subject(peer: &Peer) -> Option<&CertificateSubject> {
+        let parse = || CertificateSubject::from_der(&peer.client_certificate.as_ref()?.certificate);
         Self::for_peer(peer).subject.get_or_init(parse).as_ref()
     }
 }

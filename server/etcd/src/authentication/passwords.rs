@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::{io, thread};
 
 use bcrypt::{BcryptError, Version};
-use holdfast_store::types::CallError;
+use holdfast_store::internal::types::NodeError;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -84,7 +84,7 @@ impl PasswordHasher {
         &self,
         client: SocketAddr,
         password: String,
-    ) -> Result<String, CallError> {
+    ) -> Result<String, NodeError> {
         let cost = self.cost;
         let hashed = self.run(client, move || {
             // Version 2a is what Go writes.
@@ -93,7 +93,7 @@ impl PasswordHasher {
         });
         hashed.await?.map_err(|error| {
             tracing::error!(%error, "a password cannot be hashed");
-            CallError::Store(error.to_string().into())
+            NodeError::Store(error.to_string().into())
         })
     }
 
@@ -103,7 +103,7 @@ impl PasswordHasher {
         client: SocketAddr,
         password: Box<[u8]>,
         hash: String,
-    ) -> Result<bool, CallError> {
+    ) -> Result<bool, NodeError> {
         let is_valid = move || bcrypt::verify(password, &hash).unwrap_or(false);
         self.run(client, is_valid).await
     }
@@ -112,10 +112,10 @@ impl PasswordHasher {
         &self,
         client: SocketAddr,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, CallError> {
+    ) -> Result<T, NodeError> {
         let connection = self.clients.join((client.ip(), Some(client.port())));
         if connection.pending > MAX_PENDING_PER_CONNECTION {
-            return Err(CallError::TooManyRequests);
+            return Err(NodeError::TooManyRequests);
         }
         let address = self.clients.join((client.ip(), None));
         // The permits are held until the job completes. These semaphores are never closed.
@@ -133,8 +133,8 @@ impl PasswordHasher {
             // The thread is busy up to this point, even if the request was canceled.
             drop(permit);
         });
-        self.jobs.send(job).map_err(|_| CallError::Stopped)?;
-        receiver.await.map_err(|_| CallError::Stopped)
+        self.jobs.send(job).map_err(|_| NodeError::Stopped)?;
+        receiver.await.map_err(|_| NodeError::Stopped)
     }
 }
 
@@ -235,7 +235,7 @@ mod tests {
             join_all((1..MAX_PENDING_PER_CONNECTION).map(|_| submit("flood", "10.0.0.1:1")));
         let last = async {
             let rejected = submit("flood", "10.0.0.1:1").await;
-            assert_eq!(rejected, Err(CallError::TooManyRequests));
+            assert_eq!(rejected, Err(NodeError::TooManyRequests));
             go.send(()).unwrap();
         };
         let neighbour = submit("neighbour", "10.0.0.1:2");

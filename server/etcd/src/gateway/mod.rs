@@ -13,8 +13,8 @@ use std::sync::LazyLock;
 use std::task::Poll;
 
 use bytes::Bytes;
-use holdfast_net::body::{Body, BrokenOff};
-use holdfast_net::listener::{Arriving, Peer};
+use holdfast_net::body::{Body, BodyAborted};
+use holdfast_net::listener::{Peer, RequestBody};
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body::{Body as _, Frame};
@@ -95,7 +95,7 @@ impl Gateway {
         &self,
         service: &Service,
         peer: &Peer,
-        request: Request<Arriving>,
+        request: Request<RequestBody>,
     ) -> Response<Body> {
         let route = route_path(request.uri().path()).and_then(|path| self.routes.get(path));
         let response = match route {
@@ -118,7 +118,7 @@ impl Route {
         &self,
         service: &Service,
         peer: &Peer,
-        request: Request<Arriving>,
+        request: Request<RequestBody>,
     ) -> Result<Response<Body>, Status> {
         let metadata = metadata(request.headers())?;
         let deadline = deadline(&metadata);
@@ -213,7 +213,7 @@ async fn await_start(
         }
     });
     let first = first.await?.transpose();
-    let first = first.map_err(|BrokenOff| status::STORE_FAILURE)?;
+    let first = first.map_err(|BodyAborted| status::STORE_FAILURE)?;
     let first = match first.map(Frame::into_data) {
         Some(Ok(data)) => data,
         Some(Err(frame)) => {
@@ -270,7 +270,7 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
 }
 
 /// Reads a whole body of at most `limit` bytes.
-async fn read_all(mut body: Arriving, limit: usize) -> Result<Bytes, Status> {
+async fn read_all(mut body: RequestBody, limit: usize) -> Result<Bytes, Status> {
     let mut chunks = Vec::new();
     let mut length = 0;
     while let Some(frame) = body.frame().await {

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes, BytesMut};
-use holdfast_net::body::{Body, BrokenOff};
+use holdfast_net::body::{Body, BodyAborted};
 use http_body::Frame;
 use http_body_util::Full;
 use prost_reflect::MessageDescriptor;
@@ -49,7 +49,7 @@ pub(super) fn unary_body(
         encoder: Some(Encoder::new(descriptor.clone(), &mut json)),
         json,
     };
-    Ok(Body::Fragile(Box::pin(this)))
+    Ok(Body::Abortable(Box::pin(this)))
 }
 
 fn conversion_failure(error: &EncodeError) -> Status {
@@ -87,19 +87,19 @@ impl ChunkedJson {
 
 impl http_body::Body for ChunkedJson {
     type Data = Bytes;
-    type Error = BrokenOff;
+    type Error = BodyAborted;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, BrokenOff>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
         let this = self.get_mut();
         loop {
             if let Err(error) = this.write() {
                 let _ = conversion_failure(&error);
                 this.encoder = None;
                 this.json.clear();
-                return Poll::Ready(Some(Err(BrokenOff)));
+                return Poll::Ready(Some(Err(BodyAborted)));
             }
             if !this.json.is_empty() {
                 let json = std::mem::take(&mut this.json);
@@ -120,7 +120,7 @@ impl http_body::Body for ChunkedJson {
             let is_complete = this.remaining == Some(0) && this.buffer.is_empty();
             match this.encoder.take() {
                 Some(encoder) if has_succeeded && is_complete => encoder.finish(&mut this.json),
-                _ => return Poll::Ready(Some(Err(BrokenOff))),
+                _ => return Poll::Ready(Some(Err(BodyAborted))),
             }
         }
     }
@@ -220,7 +220,7 @@ impl http_body::Body for JsonLines {
             }
             match ready!(polled) {
                 None => this.is_finished = true,
-                Some(Err(BrokenOff)) => {
+                Some(Err(BodyAborted)) => {
                     this.is_finished = true;
                     return line(error_line(&status::STORE_FAILURE));
                 }

@@ -328,7 +328,7 @@ async fn a_chunked_response_is_valid_json_only_if_the_call_succeeded() {
     };
     let whole = codec::frame(&range);
     let rest = |from: usize| Frame::data(whole.slice(from..));
-    let success = || Frame::trailers(holdfast_net::body::success());
+    let success = || Frame::trailers(holdfast_net::body::ok_trailers());
     let failure = || Frame::trailers(codec::failure(&status::STORE_FAILURE));
     for cut in [0, 3, PREFIX_LEN, 40, PREFIX_LEN + 3 * 14, whole.len() - 1] {
         let chunked_response = |frames: Vec<Frame<Bytes>>| {
@@ -456,7 +456,7 @@ async fn a_stream_ends_with_an_error_at_its_deadline() {
         );
         collect_text(Body::Other(Box::pin(lines)))
     };
-    let ended = vec![Frame::trailers(holdfast_net::body::success())];
+    let ended = vec![Frame::trailers(holdfast_net::body::ok_trailers())];
     let text = lines(ended, true, 60_000).await;
     assert_eq!(text, (format!("{line}\n"), false));
     let text = lines(Vec::new(), false, 10).await;
@@ -561,7 +561,7 @@ fn a_response_is_valid_json_unless_it_is_aborted() {
     fuzz_unlimited("unary", 20_000, |input| {
         let mut output_bytes = 0;
         for descriptor in &descriptors {
-            for end in [Some(holdfast_net::body::success()), None] {
+            for end in [Some(holdfast_net::body::ok_trailers()), None] {
                 let (first, body) = chunked_response(input, end);
                 let Ok(body) = response::unary_body(body, first, descriptor) else {
                     continue;

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use holdfast_net::listener::Arriving;
+use holdfast_net::listener::RequestBody;
 use http_body::Frame;
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -15,7 +15,7 @@ use super::codec::InboundBody;
 /// The request body of a gRPC call.
 pub(crate) enum GrpcBody {
     /// Received from a gRPC client.
-    Grpc(Arriving),
+    Grpc(RequestBody),
     /// Produced by the JSON gateway.
     Gateway(UnsyncBoxBody<Bytes, Status>),
 }

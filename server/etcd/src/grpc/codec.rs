@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
-use holdfast_net::body::{Body, Chunks, GRPC_STATUS, success};
+use holdfast_net::body::{Body, Chunks, GRPC_STATUS, ok_trailers as success};
 use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
 use holdfast_state::Record;
 use http::header::CONTENT_TYPE;
@@ -442,7 +442,7 @@ mod tests {
     use futures_util::stream;
     use holdfast_proto::etcd::etcdserverpb::{RangeResponse, RangeStreamResponse};
     use holdfast_state::types::record::Fields;
-    use holdfast_store::metrics::Metrics;
+    use holdfast_store::internal::metrics::Metrics;
     use http_body::Body as _;
     use tonic::Code;
 

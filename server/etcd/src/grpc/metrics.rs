@@ -4,8 +4,8 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_store::metrics::Registered;
-use holdfast_store::raft::node::Node;
+use holdfast_store::internal::metrics::Registrar;
+use holdfast_store::internal::raft::node::Node;
 use prometheus::{Histogram, IntCounter};
 use tonic::Code;
 
@@ -114,7 +114,7 @@ impl MethodMetrics {
 }
 
 /// Registers the metrics of all RPCs, initialized to zero, and returns them in the order of [`Rpc::ALL`].
-pub fn methods(registrar: &Registered<'_>, has_extensive_metrics: bool) -> Vec<MethodMetrics> {
+pub fn methods(registrar: &Registrar<'_>, has_extensive_metrics: bool) -> Vec<MethodMetrics> {
     let labels = ["grpc_type", "grpc_service", "grpc_method"];
     let with_code = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
     let started = registrar.counters(
@@ -180,13 +180,13 @@ pub(crate) fn export_range_total(node: &Node, methods: &[MethodMetrics]) {
     node.metrics().refresh_with(move |metrics| {
         let calls: u64 = calls.iter().map(MethodMetrics::succeeded).sum();
         let in_txns = reader.view().operations.ranges + metrics.reads.lock().ranges;
-        holdfast_store::metrics::advance(&metrics.ranges, calls + in_txns);
+        holdfast_store::internal::metrics::advance(&metrics.ranges, calls + in_txns);
     });
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_store::metrics::Metrics;
+    use holdfast_store::internal::metrics::Metrics;
 
     use super::*;
 

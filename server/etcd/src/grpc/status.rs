@@ -7,14 +7,14 @@ use std::borrow::Cow;
 use std::convert::Infallible;
 use std::fmt::Write as _;
 
-use holdfast_net::listener::Broken;
+use holdfast_net::listener::RequestBodyError;
 use holdfast_net::offload::OffloadError;
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::types::response::RequestError;
-use holdfast_store::membership::MembershipError;
-use holdfast_store::types::CallError;
-use holdfast_store::validation::InvalidRequest;
-use holdfast_store::watch::Refused;
+use holdfast_store::internal::membership::MembershipError;
+use holdfast_store::internal::types::NodeError;
+use holdfast_store::internal::validation::InvalidRequest;
+use holdfast_store::internal::watch::WatchRejection;
 use http::HeaderValue;
 use tonic::Code;
 
@@ -371,14 +371,14 @@ pub(crate) const TOO_MANY_STREAMS: Status = Status::from_static(
 );
 
 /// Returns the `cancel_reason` for a watcher that could not be created. Client libraries match these messages.
-pub(crate) const fn watch_rejected_reason(reason: Refused) -> &'static str {
+pub(crate) const fn watch_rejected_reason(reason: WatchRejection) -> &'static str {
     match reason {
-        Refused::Denied(denial) => watch_denied_reason(denial),
-        Refused::Revision => "etcdserver: mvcc: required revision has been compacted",
-        Refused::EmptyRange => "mvcc: watcher range is empty",
-        Refused::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
-        Refused::Hidden => REGISTRY_READ_DENIED_MESSAGE,
-        Refused::TooMany => "holdfast: there is no memory for another watcher",
+        WatchRejection::Denied(denial) => watch_denied_reason(denial),
+        WatchRejection::InvalidRevision => "etcdserver: mvcc: required revision has been compacted",
+        WatchRejection::EmptyRange => "mvcc: watcher range is empty",
+        WatchRejection::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
+        WatchRejection::RegistryGuarded => REGISTRY_READ_DENIED_MESSAGE,
+        WatchRejection::TooManyWatchers => "holdfast: there is no memory for another watcher",
     }
 }
 
@@ -548,11 +548,11 @@ impl From<AuthError> for Status {
     }
 }
 
-impl From<Broken> for Status {
-    fn from(error: Broken) -> Self {
+impl From<RequestBodyError> for Status {
+    fn from(error: RequestBodyError) -> Self {
         match error {
-            Broken::Gone(_) => CANCELED,
-            Broken::Crowded => TOO_MANY_REQUESTS,
+            RequestBodyError::Disconnected(_) => CANCELED,
+            RequestBodyError::Evicted => TOO_MANY_REQUESTS,
         }
     }
 }
@@ -563,19 +563,19 @@ impl From<Infallible> for Status {
     }
 }
 
-impl From<CallError> for Status {
-    fn from(error: CallError) -> Self {
+impl From<NodeError> for Status {
+    fn from(error: NodeError) -> Self {
         match error {
-            CallError::Refused(rejection) => Self::from(&rejection),
-            CallError::TooManyRequests => TOO_MANY_REQUESTS,
-            CallError::NotKnownToAll => NOT_CAPABLE,
-            CallError::TooLarge => TOO_LARGE,
-            CallError::NoSpace => NO_SPACE,
-            CallError::NoLeader => NO_LEADER,
-            CallError::LeaderChanged => LEADER_CHANGED,
-            CallError::Stopped => STOPPED,
-            CallError::Timeout => TIMEOUT,
-            CallError::Store(_) => STORE_FAILURE,
+            NodeError::Rejected(rejection) => Self::from(&rejection),
+            NodeError::TooManyRequests => TOO_MANY_REQUESTS,
+            NodeError::UnsupportedByCluster => NOT_CAPABLE,
+            NodeError::TooLarge => TOO_LARGE,
+            NodeError::NoSpace => NO_SPACE,
+            NodeError::NoLeader => NO_LEADER,
+            NodeError::LeaderChanged => LEADER_CHANGED,
+            NodeError::Stopped => STOPPED,
+            NodeError::Timeout => TIMEOUT,
+            NodeError::Store(_) => STORE_FAILURE,
         }
     }
 }
@@ -606,7 +606,7 @@ impl From<MembershipError> for Status {
             MembershipError::Unhealthy => UNHEALTHY,
             MembershipError::MemberNotFound => MEMBER_NOT_FOUND,
             MembershipError::LearnerNotReady => LEARNER_NOT_READY,
-            MembershipError::Call(error) => error.into(),
+            MembershipError::Node(error) => error.into(),
         }
     }
 }
@@ -660,93 +660,93 @@ mod tests {
         };
         let table = [
             (
-                CallError::Refused(RequestError::KeyNotFound),
+                NodeError::Rejected(RequestError::KeyNotFound),
                 3,
                 "etcdserver: key not found",
             ),
             (
-                CallError::Refused(RequestError::LeaseNotFound(7)),
+                NodeError::Rejected(RequestError::LeaseNotFound(7)),
                 5,
                 "etcdserver: requested lease not found",
             ),
             (
-                CallError::Refused(compacted),
+                NodeError::Rejected(compacted),
                 11,
                 "etcdserver: mvcc: required revision has been compacted",
             ),
             (
-                CallError::Refused(future),
+                NodeError::Rejected(future),
                 11,
                 "etcdserver: mvcc: required revision is a future revision",
             ),
             (
-                CallError::Refused(RequestError::NoSpace),
+                NodeError::Rejected(RequestError::NoSpace),
                 8,
                 "etcdserver: mvcc: database space exceeded",
             ),
             (
-                CallError::Refused(RequestError::Corrupt),
+                NodeError::Rejected(RequestError::Corrupt),
                 15,
                 "etcdserver: corrupt cluster",
             ),
             (
-                CallError::Refused(RequestError::MemberExists(7)),
+                NodeError::Rejected(RequestError::MemberExists(7)),
                 9,
                 "etcdserver: member ID already exist",
             ),
             (
-                CallError::Refused(RequestError::PeerUrlExists("http://a:1".to_owned())),
+                NodeError::Rejected(RequestError::PeerUrlExists("http://a:1".to_owned())),
                 9,
                 "etcdserver: Peer URLs already exists",
             ),
             (
-                CallError::Refused(RequestError::MemberNotFound(7)),
+                NodeError::Rejected(RequestError::MemberNotFound(7)),
                 5,
                 "etcdserver: member not found",
             ),
             (
-                CallError::Refused(RequestError::MemberRemoved(7)),
+                NodeError::Rejected(RequestError::MemberRemoved(7)),
                 5,
                 "etcdserver: member not found",
             ),
             (
-                CallError::Refused(RequestError::MemberNotLearner(7)),
+                NodeError::Rejected(RequestError::MemberNotLearner(7)),
                 9,
                 "etcdserver: can only promote a learner member",
             ),
             (
-                CallError::Refused(RequestError::TooManyLearners),
+                NodeError::Rejected(RequestError::TooManyLearners),
                 9,
                 "etcdserver: too many learner members in cluster",
             ),
             (
-                CallError::Refused(RequestError::NoVoter),
+                NodeError::Rejected(RequestError::NoVoter),
                 9,
                 "etcdserver: re-configuration failed due to not enough started members",
             ),
             (
-                CallError::TooManyRequests,
+                NodeError::TooManyRequests,
                 8,
                 "etcdserver: too many requests",
             ),
             (
-                CallError::NotKnownToAll,
+                NodeError::UnsupportedByCluster,
                 9,
                 "etcdserver: not capable: some members run a version of Holdfast that does not support this request yet; \
                  upgrade them first (holdfast status --cluster)",
             ),
-            (CallError::TooLarge, 3, "etcdserver: request is too large"),
+            (NodeError::TooLarge, 3, "etcdserver: request is too large"),
             (
-                CallError::NoSpace,
+                NodeError::NoSpace,
                 8,
                 "etcdserver: mvcc: database space exceeded",
             ),
-            (CallError::NoLeader, 14, "etcdserver: no leader"),
-            (CallError::LeaderChanged, 14, "etcdserver: leader changed"),
-            (CallError::Stopped, 14, "etcdserver: server stopped"),
-            (CallError::Timeout, 14, "etcdserver: request timed out"),
+            (NodeError::NoLeader, 14, "etcdserver: no leader"),
+            (NodeError::LeaderChanged, 14, "etcdserver: leader changed"),
+            (NodeError::Stopped, 14, "etcdserver: server stopped"),
+            (NodeError::Timeout, 14, "etcdserver: request timed out"),
             (
-                CallError::Store("disk".into()),
+                NodeError::Store("disk".into()),
                 13,
                 "holdfast: the store could not be read",
             ),
@@ -820,16 +820,16 @@ mod tests {
     fn watch_cancel_reasons_match_etcd() {
         let table = [
             (
-                Refused::Revision,
+                WatchRejection::InvalidRevision,
                 "etcdserver: mvcc: required revision has been compacted",
             ),
-            (Refused::EmptyRange, "mvcc: watcher range is empty"),
+            (WatchRejection::EmptyRange, "mvcc: watcher range is empty"),
             (
-                Refused::DuplicateId,
+                WatchRejection::DuplicateId,
                 "mvcc: duplicate watch ID provided on the WatchStream",
             ),
             (
-                Refused::Denied(AuthError::UserNotFound),
+                WatchRejection::Denied(AuthError::UserNotFound),
                 "rpc error: code = PermissionDenied desc = etcdserver: permission denied",
             ),
         ];

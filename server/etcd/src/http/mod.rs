@@ -10,13 +10,13 @@ pub use access::AccessController;
 use bytes::Bytes;
 use health::{Check, HealthState};
 use holdfast_net::body::Body;
-use holdfast_net::listener::{Arriving, Peer, Serve};
+use holdfast_net::listener::{Peer, RequestBody, Serve};
 use holdfast_proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
-use holdfast_store::metrics;
-use holdfast_store::metrics::Metrics;
-use holdfast_store::raft::node::{Call, Node};
-use holdfast_store::types::CallError;
-use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::internal::metrics;
+use holdfast_store::internal::metrics::Metrics;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::internal::types::NodeError;
+use holdfast_store::internal::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -46,7 +46,7 @@ pub struct HttpHandler {
 }
 
 impl Serve for MetricsRouter {
-    async fn respond(&self, _: &Peer, request: Request<Arriving>) -> Response<Body> {
+    async fn respond(&self, _: &Peer, request: Request<RequestBody>) -> Response<Body> {
         let path = request.uri().path();
         let is_served = path == "/metrics" || Probe::from_path(path).is_some();
         boxed(if is_served {
@@ -72,7 +72,7 @@ impl HttpHandler {
         &self,
         service: &Service,
         peer: &Peer,
-        request: Request<Arriving>,
+        request: Request<RequestBody>,
     ) -> Response<Body> {
         // DNS rebinding is not possible with TLS, because the certificate would not match.
         let host = self.access.disallowed_host(&request);
@@ -144,7 +144,7 @@ impl Endpoints {
     }
 
     /// Handles a request. No endpoint reads the request body.
-    async fn respond(&self, request: Request<Arriving>) -> Response<Full<Bytes>> {
+    async fn respond(&self, request: Request<RequestBody>) -> Response<Full<Bytes>> {
         let uri = request.uri();
         self.route(
             request.method(),
@@ -269,7 +269,7 @@ impl Endpoints {
             .view()
             .alarms
             .list(AlarmType::None as i32);
-        let message = |error: CallError| Status::from(error).message().to_owned();
+        let message = |error: NodeError| Status::from(error).message().to_owned();
         let mut state = HealthState {
             alarms: alarms
                 .iter()
@@ -283,7 +283,7 @@ impl Endpoints {
         if linearizable {
             let confirmed = self
                 .node
-                .read_barrier(&Call::new(self.request_timeout))
+                .read_barrier(&RequestContext::new(self.request_timeout))
                 .await;
             state.linearizable_read = confirmed.and_then(|()| self.read()).map_err(message);
         }
@@ -294,7 +294,7 @@ impl Endpoints {
     }
 
     /// Reads at most one key, as a client would.
-    fn read(&self) -> Result<(), CallError> {
+    fn read(&self) -> Result<(), NodeError> {
         let reader = self.node.reader();
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
@@ -303,8 +303,8 @@ impl Endpoints {
             ..RangeRequest::default()
         };
         match reader.range(&reader.view(), &request) {
-            Ok(output) => output.map(drop).map_err(CallError::Refused),
-            Err(error) => Err(CallError::Store(error.to_string().into())),
+            Ok(output) => output.map(drop).map_err(NodeError::Rejected),
+            Err(error) => Err(NodeError::Store(error.to_string().into())),
         }
     }
 

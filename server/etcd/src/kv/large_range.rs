@@ -10,7 +10,7 @@ use futures_util::stream;
 use holdfast_net::body::Chunks;
 use holdfast_net::offload::Offload;
 use holdfast_state::SelectedKeys;
-use holdfast_store::raft::node::Node;
+use holdfast_store::internal::raft::node::Node;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::grpc::Status;

@@ -16,8 +16,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::Access;
 use holdfast_state::mvcc::range::Selection;
 use holdfast_state::{CommandResponse, SelectedKeys, View};
-use holdfast_store::types::CallError;
-use holdfast_store::validation;
+use holdfast_store::internal::types::NodeError;
+use holdfast_store::internal::validation;
 use large_range::LargeRange;
 use prost::Message;
 use range_stream::RangeStream;
@@ -61,7 +61,7 @@ async fn range_as_one_message(
         return Box::pin(large).await;
     };
     if response.more || request.revision > 0 {
-        service.node.note_page(&view, &request, response.more);
+        service.node.record_page(&view, &request, response.more);
     }
     let summary = RangeSummary {
         header: Some(service.node.header(view.revision)),
@@ -99,7 +99,7 @@ async fn large_range(
     let (selected, memory) = select_keys(service, context, &view, &request).await?;
     let totals = selected.totals;
     if totals.more || request.revision > 0 {
-        service.node.note_page(&view, &request, totals.more);
+        service.node.record_page(&view, &request, totals.more);
     }
     let summary = RangeSummary {
         header: Some(service.node.header(view.revision)),
@@ -155,7 +155,7 @@ async fn select_keys(
         let selected = service
             .large_reads
             .run(Some(context.remaining()), move |interest| {
-                reader.select_keys(&from, &owned_request, &|| interest.holds())
+                reader.select_keys(&from, &owned_request, &|| interest.is_waiting())
             })
             .await?
             .map_err(|error| store_failure(&service.node, &error))?
@@ -276,7 +276,7 @@ pub(crate) async fn txn(
     if scanned_keys > validation::MAX_TXN_KEYS {
         // The error reveals the number of keys, so authorize first.
         let access = Access::Txn(&request);
-        service.node.permit(&context.call, access).await?;
+        service.node.authorize(&context.call, access).await?;
         return Err(status::txn_reads_too_many_keys(
             scanned_keys,
             validation::MAX_TXN_KEYS,
@@ -335,7 +335,7 @@ async fn large_txn(
     service
         .large_reads
         .run(Some(context.remaining()), move |interest| {
-            reader.txn_within(&view, &request, u64::MAX, &|| interest.holds())
+            reader.txn_within(&view, &request, u64::MAX, &|| interest.is_waiting())
         })
         .await?
         .map_err(|error| store_failure(&service.node, &error))?
@@ -360,9 +360,11 @@ pub(crate) async fn compact(
     };
     fill_header(service, &mut response.header);
     if physical {
-        let swept = service.node.swept(revision, context.client_remaining());
+        let swept = service
+            .node
+            .wait_for_gc(revision, context.client_remaining());
         swept.await.map_err(|error| match error {
-            CallError::Timeout => status::DEADLINE_EXCEEDED,
+            NodeError::Timeout => status::DEADLINE_EXCEEDED,
             other => other.into(),
         })?;
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream;
 use holdfast_net::body::Chunks;
-use holdfast_net::offload::{Offload, Wanted};
+use holdfast_net::offload::{CallerStatus, Offload};
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, RequestError, StoreError, View};
-use holdfast_store::raft::node::Node;
+use holdfast_store::internal::raft::node::Node;
 
 use crate::grpc::codec::{RangeEncoder, RangeSummary, ResponseStream};
 use crate::grpc::metrics::MethodMetrics;
@@ -62,8 +62,8 @@ impl RangeStream {
         let mut pages = match into_status(&node, inline)? {
             Some(pages) => pages,
             None => {
-                let count = move |interest: &Wanted| {
-                    Pages::new(&reader, view, request, u64::MAX, &|| interest.holds())
+                let count = move |interest: &CallerStatus| {
+                    Pages::new(&reader, view, request, u64::MAX, &|| interest.is_waiting())
                 };
                 let counted = offload.run(Some(context.remaining()), count).await?;
                 into_status(&node, counted)?.ok_or(status::CANCELED)?
@@ -116,7 +116,7 @@ impl RangeStream {
             };
             let reader = self.node.reader().clone();
             let read = self.offload.run(None, move |interest| {
-                let records = pages.read(&reader, u64::MAX, &|| interest.holds());
+                let records = pages.read(&reader, u64::MAX, &|| interest.is_waiting());
                 (pages, records)
             });
             let (pages, records) = read.await?;

@@ -19,7 +19,7 @@ pub(crate) async fn hash_kv(
     let hashed = service
         .hashes
         .run(context.client_remaining(), move |interest| {
-            reader.hash_kv(&view, request.revision, &|| interest.holds())
+            reader.hash_kv(&view, request.revision, &|| interest.is_waiting())
         })
         .await?;
     let hash = hashed
@@ -49,7 +49,7 @@ pub(crate) async fn hash(
     let hashed = service
         .hashes
         .run(context.client_remaining(), move |interest| {
-            reader.hash_all(&view, &|| interest.holds())
+            reader.hash_all(&view, &|| interest.is_waiting())
         })
         .await?;
     let hash = hashed

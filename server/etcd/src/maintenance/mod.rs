@@ -14,8 +14,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
-use holdfast_store::types::MoveError;
-use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::internal::types::TransferLeaderError;
+use holdfast_store::internal::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
 pub(crate) use snapshot::snapshot;
 
 use crate::grpc::{Status, status};
@@ -29,7 +29,7 @@ pub(crate) async fn status(
 ) -> Result<Reply, Status> {
     let node = &service.node;
     let status = node.status();
-    let (quota, space) = (&node.admission().quota, &node.admission().space);
+    let (quota, space) = (&node.write_gate().quota, &node.write_gate().space);
     let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
     let view = node.reader().view();
     let no_leader = (!status.has_leader).then(|| status::NO_LEADER.message().to_owned());
@@ -37,7 +37,7 @@ pub(crate) async fn status(
     let errors = no_leader
         .into_iter()
         .chain(alarms.iter().map(format_alarm))
-        .chain(space.complaint());
+        .chain(space.warning());
     let response = StatusResponse {
         header: Some(node.header(view.revision)),
         version: ETCD_VERSION.to_owned(),
@@ -74,15 +74,15 @@ pub(crate) async fn alarm(
             }
         }
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
-            node.permit(&context.call, Access::Root).await?;
+            node.authorize(&context.call, Access::Root).await?;
             context.guard.check_maintenance()?;
             // A client that clears the alarm has just freed space and will write immediately, so refresh the size now.
-            node.admission().quota.look(&**node.engine());
+            node.write_gate().quota.refresh(&**node.engine());
             let is_corrupt = request.alarm() == AlarmType::Corrupt;
             let response = node.propose(&context.call, Op::Alarm(request)).await?;
             // If the members still diverge, the alarm must be raised again.
             if is_corrupt {
-                node.compare_soon();
+                node.request_corruption_check();
             }
             match response {
                 CommandResponse::Alarm(response) => response,
@@ -119,9 +119,9 @@ pub(crate) async fn move_leader(
 ) -> Result<Reply, Status> {
     let moved = service.node.move_leader(request.target_id).await;
     moved.map_err(|error| match error {
-        MoveError::NotLeader => status::NOT_LEADER,
-        MoveError::BadTarget => status::BAD_TRANSFEREE,
-        MoveError::TooSlow => status::LEADER_TRANSFER_TIMEOUT,
+        TransferLeaderError::NotLeader => status::NOT_LEADER,
+        TransferLeaderError::BadTransferee => status::BAD_TRANSFEREE,
+        TransferLeaderError::Timeout => status::LEADER_TRANSFER_TIMEOUT,
     })?;
     Ok(Reply::unary(&MoveLeaderResponse::default()))
 }

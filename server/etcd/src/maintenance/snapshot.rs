@@ -13,10 +13,10 @@ use futures_util::stream;
 use holdfast_proto::etcd::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use holdfast_state::StoreError;
 use holdfast_state::backup::export::ExportError;
-use holdfast_store::backup::save;
-use holdfast_store::bootstrap::MemberHandle;
-use holdfast_store::raft::node::Node;
-use holdfast_store::version::ETCD_CLUSTER_VERSION;
+use holdfast_store::internal::backup::save;
+use holdfast_store::internal::bootstrap::MemberHandle;
+use holdfast_store::internal::raft::node::Node;
+use holdfast_store::internal::version::ETCD_CLUSTER_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 

@@ -1,7 +1,7 @@
 //! Runs defragmentation, which rewrites the database while the node continues to serve.
 
-use holdfast_store::raft::defragment::DefragmentError;
-use holdfast_store::raft::node::Node;
+use holdfast_store::internal::raft::defragment::DefragmentError;
+use holdfast_store::internal::raft::node::Node;
 use parking_lot::Mutex;
 use tokio::sync::watch::{self, Receiver};
 

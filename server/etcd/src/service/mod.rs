@@ -15,10 +15,10 @@ use holdfast_net::listener::Peer;
 use holdfast_net::offload::Offload;
 use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
 use holdfast_state::auth::Access;
-use holdfast_store::auth::Caller;
-use holdfast_store::auth::registry_guard::Enforcement;
-use holdfast_store::bootstrap::MemberHandle;
-use holdfast_store::raft::node::{Call, Node};
+use holdfast_store::internal::auth::Caller;
+use holdfast_store::internal::auth::registry_guard::Enforcement;
+use holdfast_store::internal::bootstrap::MemberHandle;
+use holdfast_store::internal::raft::node::{Node, RequestContext};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use prost::Message;
 use tokio::sync::Semaphore;
@@ -102,7 +102,7 @@ const MAX_CONCURRENT_SNAPSHOTS: usize = 2;
 
 /// The per-request state passed to a handler.
 pub(crate) struct Context {
-    pub(crate) call: Call,
+    pub(crate) call: RequestContext,
     pub(crate) guard: RegistryGuard,
     /// The length of the encoded request.
     pub(crate) received: usize,
@@ -254,7 +254,11 @@ impl Service {
         let view = self.node.reader().view();
         if !view.auth.is_enabled() {
             Privilege::Anonymous
-        } else if self.node.judge(caller, Access::Root, &view.auth).is_ok() {
+        } else if self
+            .node
+            .authorize_local(caller, Access::Root, &view.auth)
+            .is_ok()
+        {
             Privilege::Admin
         } else {
             Privilege::Authenticated
@@ -358,7 +362,7 @@ impl Service {
         self.method_metrics(rpc).received(received);
         let context = Context {
             guard: self.guard_for(peer, &caller),
-            call: Call::of(caller, timeout),
+            call: RequestContext::for_caller(caller, timeout),
             received,
             started: Instant::now(),
             peer: peer.address,
@@ -371,18 +375,18 @@ impl Service {
     /// Authenticates the caller.
     async fn caller(&self, rpc: Rpc, peer: &Peer, token: Option<&HeaderValue>) -> Caller {
         if rpc.rule() == AuthRule::Public {
-            return Caller::Nobody;
+            return Caller::Anonymous;
         }
         if let Some(caller) = self.authenticator.caller(&self.node, peer, token) {
             return caller;
         }
         // Another member may have issued the token just now.
         if self.node.reader().view().auth.is_enabled() {
-            let call = Call::new(self.member.config.request_timeout);
+            let call = RequestContext::new(self.member.config.request_timeout);
             let _ = Box::pin(self.node.read_barrier(&call)).await;
         }
         let caller = self.authenticator.caller(&self.node, peer, token);
-        caller.unwrap_or(Caller::Stranger)
+        caller.unwrap_or(Caller::UnknownToken)
     }
 
     /// Enforces the RPC's authorization rule.
@@ -392,7 +396,7 @@ impl Service {
             AuthRule::Root => Access::Root,
             AuthRule::Public | AuthRule::Request => return Ok(()),
         };
-        self.node.permit(&context.call, access).await?;
+        self.node.authorize(&context.call, access).await?;
         context.guard.check_call(rpc)
     }
 
@@ -473,9 +477,9 @@ pub(crate) fn fill_header(service: &Service, header: &mut Option<ResponseHeader>
 
 /// Stops the node because its store cannot be read, and returns the status for the client.
 pub(crate) fn store_failure(node: &Node, error: &holdfast_state::StoreError) -> Status {
-    node.stop_for(format!(
+    node.stop_with_error(format!(
         "the store cannot be read: {}",
-        holdfast_store::types::error_chain(error)
+        holdfast_store::internal::types::error_chain(error)
     ));
     status::STORE_FAILURE
 }

@@ -1,6 +1,6 @@
-//! Checks before a request is carried out: ranges of limits, quotas, and warnings for the client.
+//! The logic of the LimitRanger, NodeRestriction and ResourceQuota admission plugins.
 //!
-//! The caller looks up other objects of the namespace, such as quotas. This module only knows what they mean.
+//! These functions are pure. The caller fetches the objects that they need, such as the quotas of the namespace.
 
 pub mod limitranger;
 pub mod noderestriction;

@@ -1,12 +1,14 @@
-//! What a kubelet may write: upstream's `NodeRestriction`. These rules need the object, which `nodes` does not see.
+//! The NodeRestriction admission plugin. It limits a kubelet's writes based on the object, which the Node authorizer
+//! does not see.
 
 use std::collections::BTreeSet;
 
-use crate::auth::node_authorizer::{MIRROR, named_by};
-use crate::auth::{Action, text_at, values_at};
+use crate::auth::node_authorizer::{MIRROR_POD_ANNOTATION, referenced_names};
+use crate::auth::{Attributes, str_at, values_at};
 use crate::json::Value;
 
-/// The labels of Kubernetes that a kubelet sets itself, beside those below `kubelet.kubernetes.io` and `node.kubernetes.io`.
+/// The Kubernetes labels that a kubelet may set, in addition to those under `kubelet.kubernetes.io` and
+/// `node.kubernetes.io`.
 const KUBELET_LABELS: [&str; 10] = [
     "kubernetes.io/hostname",
     "kubernetes.io/arch",
@@ -20,80 +22,82 @@ const KUBELET_LABELS: [&str; 10] = [
     "topology.kubernetes.io/zone",
 ];
 
-/// A write of a kubelet.
-pub struct Write<'a> {
-    /// Its node.
+/// A write request from a kubelet.
+pub struct NodeWrite<'a> {
+    /// The name of the kubelet's node.
     pub node: &'a str,
-    /// What it does. The name is that of the object, also if it is new.
-    pub action: Action<'a>,
-    /// The stored object, unless it is created.
+    /// The request attributes. `name` is set even for a create.
+    pub attrs: Attributes<'a>,
+    /// The stored object; `None` for a create.
     pub old: Option<&'a Value>,
-    /// What it sends, unless it deletes.
+    /// The submitted object; `None` for a delete.
     pub new: Option<&'a Value>,
-    /// Finds an object by group, resource and name, in the namespace of the write. Null if there is none.
+    /// Looks up an object by group, resource and name in the request's namespace. Returns null if it does not exist.
     pub find: &'a dyn Fn(&str, &str, &str) -> Value,
 }
 
-/// Why a write is refused.
+/// The reason why a write is rejected.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// In upstream's words.
-    pub why: String,
-    /// A verb, a resource and a name: with this right the kubelet may do it all the same.
-    pub unless: Option<(&'static str, String, String)>,
+pub struct NodeRestrictionError {
+    /// Upstream's error message.
+    pub message: String,
+    /// A verb, resource and name. The write is allowed after all if the kubelet is authorized for them.
+    pub unless_authorized: Option<(&'static str, String, String)>,
 }
 
-fn require(is_so: bool, why: impl Into<String>) -> Result<(), Refusal> {
-    match is_so {
+fn require(condition: bool, message: impl Into<String>) -> Result<(), NodeRestrictionError> {
+    match condition {
         true => Ok(()),
-        false => Err(Refusal {
-            why: why.into(),
-            unless: None,
+        false => Err(NodeRestrictionError {
+            message: message.into(),
+            unless_authorized: None,
         }),
     }
 }
 
-impl Write<'_> {
-    /// Checks the write.
+impl NodeWrite<'_> {
+    /// Admits or rejects the write.
     ///
     /// # Errors
     ///
-    /// If the kubelet may not do it.
-    pub fn check(&self) -> Result<(), Refusal> {
+    /// Fails if the kubelet is not allowed to perform it.
+    pub fn admit(&self) -> Result<(), NodeRestrictionError> {
         let (
             node,
-            Action {
-                subresource: part,
+            Attributes {
+                subresource,
                 name,
                 namespace,
                 ..
             },
-        ) = (self.node, self.action);
-        let is_here = |object: &Value| text_at(object, "spec.nodeName") == node;
+        ) = (self.node, self.attrs);
+        let is_on_node = |object: &Value| str_at(object, "spec.nodeName") == node;
         let is_named = |what: &str| {
             require(
                 name == node,
                 format!("can only access {what} with the same name as the requesting node"),
             )
         };
-        match (self.action.group, self.action.resource, self.old, self.new) {
+        match (self.attrs.group, self.attrs.resource, self.old, self.new) {
             _ if node.is_empty() => {
                 require(false, "could not determine node from user \"system:node:\"")
             }
-            ("", "pods", Some(old), Some(new)) if part == "status" => self.pod_status(old, new),
-            ("", "pods", Some(old), None) if part == "eviction" => require(
-                is_here(old),
+            ("", "pods", Some(old), Some(new)) if subresource == "status" => {
+                self.admit_pod_status(old, new)
+            }
+            ("", "pods", Some(old), None) if subresource == "eviction" => require(
+                is_on_node(old),
                 format!("node {node} can only evict pods with spec.nodeName set to itself"),
             ),
-            ("", "pods", ..) if !part.is_empty() => require(
+            ("", "pods", ..) if !subresource.is_empty() => require(
                 false,
                 format!(
-                    "unexpected pod subresource {part:?}, only 'status' and 'eviction' are allowed"
+                    "unexpected pod subresource {subresource:?}, only 'status' and 'eviction' are allowed"
                 ),
             ),
-            ("", "pods", None, Some(new)) => self.mirror(new),
+            ("", "pods", None, Some(new)) => self.admit_mirror_pod(new),
             ("", "pods", Some(old), None) => require(
-                is_here(old),
+                is_on_node(old),
                 format!("node {node:?} can only delete pods with spec.nodeName set to itself"),
             ),
             ("", "pods", ..) => require(
@@ -102,17 +106,21 @@ impl Write<'_> {
                     "unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"
                 ),
             ),
-            ("", "nodes", ..) => self.own_node(),
-            ("", "persistentvolumeclaims", Some(old), Some(new)) if part == "status" => require(
-                without_sizes(old) == without_sizes(new),
-                format!(
-                    "node {node:?} is not allowed to update fields other than status.quantity and status.conditions"
-                ),
-            ),
+            ("", "nodes", ..) => self.admit_node(),
+            ("", "persistentvolumeclaims", Some(old), Some(new)) if subresource == "status" => {
+                require(
+                    without_resize_fields(old) == without_resize_fields(new),
+                    format!(
+                        "node {node:?} is not allowed to update fields other than status.quantity and status.conditions"
+                    ),
+                )
+            }
             ("", "persistentvolumeclaims", ..) => require(false, "may only update PVC status"),
-            ("", "serviceaccounts", _, Some(new)) if part == "token" => self.token(new),
+            ("", "serviceaccounts", _, Some(new)) if subresource == "token" => {
+                self.admit_token_request(new)
+            }
             ("certificates.k8s.io", "podcertificaterequests", None, Some(new)) => {
-                self.pod_certificate(new)
+                self.admit_pod_certificate_request(new)
             }
             ("certificates.k8s.io", "podcertificaterequests", ..) => {
                 require(false, "unexpected operation")
@@ -131,31 +139,31 @@ impl Write<'_> {
                     (_, None) => "delete",
                     _ => "update",
                 };
-                let why = format!(
+                let message = format!(
                     "can only {verb} ResourceSlice with the same NodeName as the requesting node"
                 );
-                require(old.into_iter().chain(new).all(is_here), why)
+                require(old.into_iter().chain(new).all(is_on_node), message)
             }
             _ => Ok(()),
         }
     }
 
-    fn mirror(&self, pod: &Value) -> Result<(), Refusal> {
+    fn admit_mirror_pod(&self, pod: &Value) -> Result<(), NodeRestrictionError> {
         let node = self.node;
-        let is_mirror = !pod["metadata"]["annotations"][MIRROR].is_null();
+        let is_mirror = !pod["metadata"]["annotations"][MIRROR_POD_ANNOTATION].is_null();
         require(
             is_mirror,
             format!(
-                "pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods"
+                "pod does not have {MIRROR_POD_ANNOTATION:?} annotation, node {node:?} can only create mirror pods"
             ),
         )?;
-        let only = |is_so, what: &str| {
+        let only = |condition, what: &str| {
             require(
-                is_so,
+                condition,
                 format!("node {node:?} can only create pods with {what} set to itself"),
             )
         };
-        only(text_at(pod, "spec.nodeName") == node, "spec.nodeName")?;
+        only(str_at(pod, "spec.nodeName") == node, "spec.nodeName")?;
         let owners = values_at(pod, "metadata.ownerReferences");
         only(owners.len() < 2, "a single owner reference")?;
         let owner = owners.first().copied().unwrap_or(&Value::Null);
@@ -164,17 +172,18 @@ impl Write<'_> {
             "an owner reference",
         )?;
         only(owner["controller"] == true, "a controller owner reference")?;
-        let why = format!("node {node:?} must not set blockOwnerDeletion on an owner reference");
-        require(owner["blockOwnerDeletion"] != true, why)?;
+        let message =
+            format!("node {node:?} must not set blockOwnerDeletion on an owner reference");
+        require(owner["blockOwnerDeletion"] != true, message)?;
         let stored = (self.find)("", "nodes", node);
-        let (said, real) = (text_at(owner, "uid"), text_at(&stored, "metadata.uid"));
+        let (claimed, actual) = (str_at(owner, "uid"), str_at(&stored, "metadata.uid"));
         require(
-            said == real,
-            format!("node {node} UID mismatch: expected {said} got {real}"),
+            claimed == actual,
+            format!("node {node} UID mismatch: expected {claimed} got {actual}"),
         )?;
-        let refuse = |is_free, what: &str| {
+        let deny_unless = |is_absent, what: &str| {
             require(
-                is_free,
+                is_absent,
                 format!("node {node:?} can not create pods that reference {what}"),
             )
         };
@@ -184,7 +193,7 @@ impl Write<'_> {
             "configmaps",
             "persistentvolumeclaims",
         ] {
-            refuse(named_by(pod, resource).is_empty(), resource)?;
+            deny_unless(referenced_names(pod, resource).is_empty(), resource)?;
         }
         for (path, what) in [
             ("spec.resourceClaims", "resourceclaims"),
@@ -206,18 +215,18 @@ impl Write<'_> {
                 "podcertificates",
             ),
         ] {
-            refuse(values_at(pod, path).is_empty(), what)?;
+            deny_unless(values_at(pod, path).is_empty(), what)?;
         }
         Ok(())
     }
 
-    fn pod_status(&self, old: &Value, new: &Value) -> Result<(), Refusal> {
+    fn admit_pod_status(&self, old: &Value, new: &Value) -> Result<(), NodeRestrictionError> {
         let node = self.node;
-        let why = format!(
+        let message = format!(
             "node {node:?} can only update pod status for pods with spec.nodeName set to itself"
         );
-        require(text_at(old, "spec.nodeName") == node, why)?;
-        for (part, field, what) in [
+        require(str_at(old, "spec.nodeName") == node, message)?;
+        for (section, field, what) in [
             ("metadata", "labels", "labels through pod status"),
             ("status", "resourceClaimStatuses", "resource claim statues"),
             (
@@ -232,23 +241,26 @@ impl Write<'_> {
             ),
         ] {
             require(
-                old[part][field] == new[part][field],
+                old[section][field] == new[section][field],
                 format!("node {node:?} cannot update {what}"),
             )?;
         }
         Ok(())
     }
 
-    fn own_node(&self) -> Result<(), Refusal> {
-        let (node, name) = (self.node, self.action.name);
-        let refuse = |is_fine, what: &str| {
-            require(is_fine, format!("node {node:?} is not allowed to {what}"))
+    fn admit_node(&self) -> Result<(), NodeRestrictionError> {
+        let (node, name) = (self.node, self.attrs.name);
+        let deny_unless = |is_allowed, what: &str| {
+            require(
+                is_allowed,
+                format!("node {node:?} is not allowed to {what}"),
+            )
         };
-        refuse(name == node, &format!("modify node {name:?}"))?;
+        deny_unless(name == node, &format!("modify node {name:?}"))?;
         let Some(new) = self.new else { return Ok(()) };
         let old = self.old.unwrap_or(&Value::Null);
         let source = &new["spec"]["configSource"];
-        refuse(
+        deny_unless(
             source.is_null() || *source == old["spec"]["configSource"],
             "update configSource to a new non-nil configSource",
         )?;
@@ -259,20 +271,20 @@ impl Write<'_> {
             .flat_map(crate::json::Map::keys);
         let names: BTreeSet<&str> = names
             .map(|name| name.as_str())
-            .filter(|name| before[name] != after[name] && is_reserved(name))
+            .filter(|name| before[name] != after[name] && is_restricted_label(name))
             .collect();
         let names = Vec::from_iter(names).join(", ");
         if self.old.is_none() {
-            return refuse(
+            return deny_unless(
                 names.is_empty(),
                 &format!("set the following labels: {names}"),
             );
         }
-        refuse(
+        deny_unless(
             old["spec"]["taints"] == new["spec"]["taints"],
             "modify taints",
         )?;
-        refuse(
+        deny_unless(
             old["metadata"]["ownerReferences"] == new["metadata"]["ownerReferences"],
             "modify ownerReferences",
         )?;
@@ -282,9 +294,9 @@ impl Write<'_> {
         )
     }
 
-    fn token(&self, request: &Value) -> Result<(), Refusal> {
+    fn admit_token_request(&self, request: &Value) -> Result<(), NodeRestrictionError> {
         let bound = &request["spec"]["boundObjectRef"];
-        let (name, uid) = (text_at(bound, "name"), text_at(bound, "uid"));
+        let (name, uid) = (str_at(bound, "name"), str_at(bound, "uid"));
         let is_pod = bound["apiVersion"] == "v1" && bound["kind"] == "Pod" && !name.is_empty();
         require(is_pod, "node requested token not bound to a pod")?;
         require(
@@ -292,9 +304,12 @@ impl Write<'_> {
             "node requested token with a pod binding without a uid",
         )?;
         let pod = (self.find)("", "pods", name);
-        require(uid == text_at(&pod, "metadata.uid"), other_uid(uid))?;
-        let why = "node requested token bound to a pod scheduled on a different node";
-        require(text_at(&pod, "spec.nodeName") == self.node, why)?;
+        require(
+            uid == str_at(&pod, "metadata.uid"),
+            uid_mismatch_message(uid),
+        )?;
+        let message = "node requested token bound to a pod scheduled on a different node";
+        require(str_at(&pod, "spec.nodeName") == self.node, message)?;
         let audiences = values_at(request, "spec.audiences");
         require(
             audiences.len() < 2,
@@ -302,64 +317,64 @@ impl Write<'_> {
         )?;
         let audience = audiences
             .first()
-            .and_then(|one| one.as_str())
+            .and_then(|item| item.as_str())
             .unwrap_or_default();
         if self.has_audience(&pod, audience) {
             return Ok(());
         }
-        Err(Refusal {
-            why: format!(
+        Err(NodeRestrictionError {
+            message: format!(
                 "system:node:{} is not authorized to request tokens for audience {audience:?}",
                 self.node
             ),
-            unless: Some((
+            unless_authorized: Some((
                 "request-serviceaccounts-token-audience",
                 audience.to_owned(),
-                self.action.name.to_owned(),
+                self.attrs.name.to_owned(),
             )),
         })
     }
 
-    /// Whether a pod, or the driver of one of its volumes, asks for tokens with an audience.
+    /// Returns whether a pod, or the CSI driver of one of its volumes, requests tokens for `audience`.
     fn has_audience(&self, pod: &Value, audience: &str) -> bool {
-        let asks = |object: &Value, path| {
+        let requests = |object: &Value, path| {
             values_at(object, path)
                 .iter()
-                .any(|one| text_at(one, "audience") == audience)
+                .any(|item| str_at(item, "audience") == audience)
         };
         let inline = values_at(pod, "spec.volumes.csi")
             .into_iter()
-            .map(|csi| text_at(csi, "driver").to_owned());
-        let claimed = named_by(pod, "persistentvolumeclaims")
+            .map(|csi| str_at(csi, "driver").to_owned());
+        let claimed = referenced_names(pod, "persistentvolumeclaims")
             .into_iter()
             .map(|claim| {
                 let claim = (self.find)("", "persistentvolumeclaims", &claim);
                 let volume =
-                    (self.find)("", "persistentvolumes", text_at(&claim, "spec.volumeName"));
-                text_at(&volume, "spec.csi.driver").to_owned()
+                    (self.find)("", "persistentvolumes", str_at(&claim, "spec.volumeName"));
+                str_at(&volume, "spec.csi.driver").to_owned()
             });
-        asks(pod, "spec.volumes.projected.sources.serviceAccountToken")
+        requests(pod, "spec.volumes.projected.sources.serviceAccountToken")
             || inline.chain(claimed).any(|driver| {
-                asks(
+                requests(
                     &(self.find)("storage.k8s.io", "csidrivers", &driver),
                     "spec.tokenRequests",
                 )
             })
     }
 
-    fn pod_certificate(&self, request: &Value) -> Result<(), Refusal> {
-        let said = |field| text_at(&request["spec"], field);
+    fn admit_pod_certificate_request(&self, request: &Value) -> Result<(), NodeRestrictionError> {
+        let spec_field = |field| str_at(&request["spec"], field);
         let node = self.node;
-        let why = format!(
+        let message = format!(
             "PodCertificateRequest.Spec.NodeName={:?}, which is not the requesting node {node:?}",
-            said("nodeName")
+            spec_field("nodeName")
         );
-        require(said("nodeName") == node, why)?;
+        require(spec_field("nodeName") == node, message)?;
         let (pod, account) = (
-            (self.find)("", "pods", said("podName")),
-            said("serviceAccountName"),
+            (self.find)("", "pods", spec_field("podName")),
+            spec_field("serviceAccountName"),
         );
-        let name = format!("{}/{}", self.action.namespace, said("podName"));
+        let name = format!("{}/{}", self.attrs.namespace, spec_field("podName"));
         for (field, object, path) in [
             ("nodeUID", &(self.find)("", "nodes", node), "metadata.uid"),
             ("podUID", &pod, "metadata.uid"),
@@ -371,33 +386,33 @@ impl Write<'_> {
                 "metadata.uid",
             ),
         ] {
-            let why = format!(
+            let message = format!(
                 "PodCertificateRequest for pod {name:?} has another {field} than the running pod"
             );
             require(
-                !object.is_null() && said(field) == text_at(object, path),
-                why,
+                !object.is_null() && spec_field(field) == str_at(object, path),
+                message,
             )?;
         }
         require(
-            pod["metadata"]["annotations"][MIRROR].is_null(),
+            pod["metadata"]["annotations"][MIRROR_POD_ANNOTATION].is_null(),
             format!("pod {name:?} is a mirror pod"),
         )?;
-        let signer = said("signerName");
+        let signer = spec_field("signerName");
         if values_at(
             &pod,
             "spec.volumes.projected.sources.podCertificate.signerName",
         )
         .iter()
-        .any(|one| *one == signer)
+        .any(|item| *item == signer)
         {
             return Ok(());
         }
-        Err(Refusal {
-            why: format!(
+        Err(NodeRestrictionError {
+            message: format!(
                 "pod {name:?} does not mount a podCertificate projected volume for signer {signer:?}"
             ),
-            unless: Some((
+            unless_authorized: Some((
                 "request-serviceaccounts-podcertificate-signer",
                 signer.replace('/', ":"),
                 account.to_owned(),
@@ -406,30 +421,30 @@ impl Write<'_> {
     }
 }
 
-/// The error for a token that is to be bound to an object with another uid.
-pub fn other_uid(uid: &str) -> String {
+/// Returns the error message for a token request whose bound object has a different UID.
+pub fn uid_mismatch_message(uid: &str) -> String {
     format!(
         "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted \
          and then recreated"
     )
 }
 
-/// Whether a label of a node is one that only administrators set. Pods are placed by such labels.
-fn is_reserved(label: &str) -> bool {
+/// Returns whether only administrators may set a node label. Scheduling decisions rely on such labels.
+fn is_restricted_label(label: &str) -> bool {
     let domain = label.split_once('/').map_or("", |(domain, _)| domain);
-    let is_in = |parent: &str| {
+    let is_in_domain = |parent: &str| {
         domain
             .strip_suffix(parent)
             .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
     };
-    let is_own = KUBELET_LABELS.contains(&label)
-        || is_in("kubelet.kubernetes.io")
-        || is_in("node.kubernetes.io");
-    (is_in("kubernetes.io") || is_in("k8s.io")) && !is_own
+    let is_kubelet_label = KUBELET_LABELS.contains(&label)
+        || is_in_domain("kubelet.kubernetes.io")
+        || is_in_domain("node.kubernetes.io");
+    (is_in_domain("kubernetes.io") || is_in_domain("k8s.io")) && !is_kubelet_label
 }
 
-/// A claim without what a kubelet writes when it makes the volume larger.
-fn without_sizes(claim: &Value) -> Value {
+/// Returns a PVC without the fields that a kubelet updates during volume expansion.
+fn without_resize_fields(claim: &Value) -> Value {
     let mut claim = claim.clone();
     let written = [
         "capacity",
@@ -438,8 +453,8 @@ fn without_sizes(claim: &Value) -> Value {
         "allocatedResources",
         "resourceVersion",
     ];
-    for part in ["status", "metadata"] {
-        if let Some(fields) = claim[part].as_object_mut() {
+    for section in ["status", "metadata"] {
+        if let Some(fields) = claim[section].as_object_mut() {
             fields.retain(|name, _| !written.contains(&name.as_str()));
         }
     }

@@ -1,70 +1,72 @@
-//! Fills in the defaults of custom objects.
+//! Defaulting of custom resources.
 
-use super::Custom;
-use super::rules::{Said, default, field, inside, is_nullable, own};
+use super::CrdInfo;
 use crate::json::Value;
+use crate::scheme::schema::constraints::{
+    FieldLookup, contains, declared_schema, default, field, is_nullable,
+};
 use crate::scheme::schema::{Schema, Shape};
 
-/// How much may be filled into one object, about as bytes of JSON. No object may be as large as that.
-const MOST: usize = 4 << 20;
+/// The approximate number of JSON bytes that defaulting may add to one object. It exceeds the maximum object size.
+const MAX_DEFAULTED_BYTES: usize = 4 << 20;
 
-/// Fills in what is missing and has a default in the schema. Idempotent. Returns false if that is too much: a list of empty
-/// objects can get very large. Then a part is missing.
+/// Applies the defaults of the schema. Idempotent. Returns false, leaving the object partly defaulted, if they exceed
+/// the size budget: a list of empty objects can grow very large.
 #[must_use]
-pub fn fill(custom: &Custom, object: &mut Value) -> bool {
-    fill_by(&custom.schema, object)
+pub fn apply_defaults(custom: &CrdInfo, object: &mut Value) -> bool {
+    apply_schema_defaults(&custom.schema, object)
 }
 
-pub(super) fn fill_by(schema: &Schema, object: &mut Value) -> bool {
-    let mut room = Room(MOST);
-    fill_inside(object, schema, &mut room);
-    room.0 > 0
+pub(super) fn apply_schema_defaults(schema: &Schema, object: &mut Value) -> bool {
+    let mut budget = Budget(MAX_DEFAULTED_BYTES);
+    default_children(object, schema, &mut budget);
+    budget.0 > 0
 }
 
-/// How much may still be filled in.
-struct Room(usize);
+/// The number of bytes that defaulting may still add.
+struct Budget(usize);
 
-impl Room {
-    /// A default to be put into the object. `None` if there is no room for it.
+impl Budget {
+    /// Returns a copy of a default, or `None` if the budget is exhausted.
     fn take(&mut self, default: &Value) -> Option<Value> {
-        self.0 = self.0.saturating_sub(weight(default));
+        self.0 = self.0.saturating_sub(estimated_size(default));
         (self.0 > 0).then(|| default.clone())
     }
 }
 
-/// About the length of a value as JSON, where each value counts as at least 16 bytes.
-fn weight(value: &Value) -> usize {
+/// Estimates the JSON size of a value, counting at least 16 bytes per value.
+fn estimated_size(value: &Value) -> usize {
     16 + match value {
         Value::String(text) => text.len(),
-        Value::Array(items) => items.iter().map(weight).sum(),
+        Value::Array(items) => items.iter().map(estimated_size).sum(),
         Value::Object(fields) => fields
             .iter()
-            .map(|(name, field)| name.len() + weight(field))
+            .map(|(name, field)| name.len() + estimated_size(field))
             .sum(),
         _ => 0,
     }
 }
 
-fn fill_inside(value: &mut Value, schema: &Schema, room: &mut Room) {
-    if !inside(schema).defaults || room.0 == 0 {
+fn default_children(value: &mut Value, schema: &Schema, budget: &mut Budget) {
+    if !contains(schema).defaults || budget.0 == 0 {
         return;
     }
     match (value, &schema.shape) {
         (Value::Object(object), Shape::Object(fields)) => {
             for (name, field) in fields.fields.iter() {
-                let Some(schema) = own(field) else {
+                let Some(schema) = declared_schema(field) else {
                     continue;
                 };
-                if default(schema).is_none() && !inside(schema).defaults {
+                if default(schema).is_none() && !contains(schema).defaults {
                     continue;
                 }
                 match (object.get_mut(name), default(schema)) {
-                    (Some(value), _) => fill_value(value, schema, room),
+                    (Some(value), _) => default_value(value, schema, budget),
                     (None, Some(default)) => {
-                        let Some(mut value) = room.take(default) else {
+                        let Some(mut value) = budget.take(default) else {
                             return;
                         };
-                        fill_inside(&mut value, schema, room);
+                        default_children(&mut value, schema, budget);
                         object.insert(name, value);
                     }
                     (None, None) => {}
@@ -73,28 +75,28 @@ fn fill_inside(value: &mut Value, schema: &Schema, room: &mut Room) {
         }
         (Value::Object(map), Shape::Map(_)) => {
             for (key, value) in map {
-                if let Said::Schema(schema) = field(schema, key) {
-                    fill_value(value, schema, room);
+                if let FieldLookup::Schema(schema) = field(schema, key) {
+                    default_value(value, schema, budget);
                 }
             }
         }
         (Value::Array(items), Shape::List(schema)) => {
             for item in items {
-                fill_value(item, schema, room);
+                default_value(item, schema, budget);
             }
         }
         _ => {}
     }
 }
 
-/// A value that is there. Null counts as missing, unless the schema allows it.
-fn fill_value(value: &mut Value, schema: &Schema, room: &mut Room) {
+/// Defaults a value that is present. Null counts as missing unless the schema is nullable.
+fn default_value(value: &mut Value, schema: &Schema, budget: &mut Budget) {
     if value.is_null()
         && !is_nullable(schema)
         && let Some(default) = default(schema)
-        && let Some(default) = room.take(default)
+        && let Some(default) = budget.take(default)
     {
         *value = default;
     }
-    fill_inside(value, schema, room);
+    default_children(value, schema, budget);
 }

@@ -1,118 +1,46 @@
-//! Custom kinds: people define them with a `CustomResourceDefinition`, which brings schema, names and columns.
+//! CRDs and custom resources, as in apiextensions-apiserver.
 //!
-//! - `definition`: completes and checks definitions, and decides which names a definition gets;
-//! - `kinds`: the kinds that a definition serves, with `versions` for their order and `document` for their schema;
-//! - `read`: reads the schema of a version; `rules`: what a schema says of values, beyond their type; `pattern` and
-//!   `formats`: which text it allows; `validations`: its rules in CEL;
-//! - `prune`, `fill`, `check`: what happens to objects, in this order; `place`: where something is wrong;
-//! - `convert`: objects in another version, if a webhook makes them.
+//! - [`crd`] validates CRDs and maintains their status, including the accepted names;
+//! - `resources` builds the API resources that a CRD serves;
+//! - [`coerce`], `defaulting` and `validation` are applied to a custom resource, in this order;
+//! - `cel_rules` compiles `x-kubernetes-validations`;
+//! - `conversion` implements the protocol of conversion webhooks.
+//!
+//! The structural schema itself is in [`crate::scheme::schema`].
 
+mod cel_rules;
 mod conversion;
 pub mod crd;
 mod defaulting;
-mod document;
-mod formats;
-mod kinds;
-mod pattern;
-mod place;
-mod pruning;
-mod read;
-mod rules;
+mod resources;
 #[cfg(test)]
 mod tests;
 mod validation;
-mod validations;
-mod versions;
 
-use std::sync::Arc;
-
-pub use conversion::{Conversion, Review, in_place};
-pub use defaulting::fill;
-pub use document::{Document, without_schemas};
-pub use formats::Check;
-pub(crate) use formats::has_format;
-pub use kinds::kinds;
-pub(crate) use pattern::MOST_SIZE as MOST_PATTERN_SIZE;
-pub use pattern::Pattern;
-pub use pruning::{conform, settle_numbers};
-pub(crate) use pruning::{conform_applied, prune};
-pub(crate) use read::list_kind;
-pub use read::schema;
-pub use rules::{Bound, Format, Inside, Range, Rules};
-pub use validation::{created, follow_rules, updated};
-pub use validations::Validations;
-pub(crate) use versions::VersionRank;
+pub use conversion::{ConversionReview, without_conversion};
+pub use defaulting::apply_defaults;
+pub use resources::served_resources;
+pub use validation::{
+    validate_cel_rules, validate_custom_resource, validate_custom_resource_update,
+};
 
 use crate::json::Value;
-use crate::printers::Column;
-use crate::scheme::schema::Schema;
+pub(crate) use crate::pruning::coerce_applied;
+use crate::pruning::prune;
+pub use crate::pruning::{coerce, normalize_numbers};
+pub use crate::scheme::crd_info::{Conversion, CrdInfo, Scale, Version};
+pub use crate::scheme::schema::{LazySchema, extract_schemas};
 
-/// What a custom kind has, and kinds that ship with the binary have not.
-#[derive(Clone, Debug, Default)]
-pub struct Custom {
-    /// The name of its definition: `crontabs.stable.example.com`.
-    pub definition: String,
-    /// The revision of its definition. Objects that were written later have been completed by this schema.
-    pub revision: i64,
-    /// The schema of its objects, with `apiVersion`, `kind` and `metadata`. All versions with the same schema share it.
-    pub schema: Document,
-    /// Its rules in CEL.
-    pub validations: Validations,
-    /// The columns of its tables.
-    pub columns: Vec<Column>,
-    /// Where the subresource `scale` finds its numbers.
-    pub scale: Option<Scale>,
-    /// How its objects get from one version to another.
-    pub conversion: Conversion,
-    /// Whether the definition is being deleted: then no object can be created any more.
-    pub is_ending: bool,
-    /// All versions of its definition, also those that are not served.
-    pub versions: Arc<[Version]>,
-}
-
-impl Custom {
-    /// The schema of the version that an object is in.
-    pub(crate) fn schema_of(&self, object: &Value) -> Option<&Schema> {
-        let version = self
-            .versions
-            .iter()
-            .find(|version| object["apiVersion"] == version.api_version)?;
-        Some(&version.schema)
-    }
-}
-
-/// Brings a stored object up to the present schema of its version: fields that are gone go, and new defaults come.
+/// Prunes and defaults a stored object with the current schema of its version.
 ///
 /// # Errors
 ///
-/// If its metadata is damaged, or the defaults make it too large.
-pub fn refresh(custom: &Custom, object: &mut Value) -> Result<(), String> {
+/// Fails if the metadata is malformed, or if the defaults make the object too large.
+pub fn prune_and_default(custom: &CrdInfo, object: &mut Value) -> Result<(), String> {
     let schema = custom.schema_of(object).unwrap_or(&custom.schema);
     prune(schema, object)?;
-    let why = "the defaults in its definition make it larger than objects may be";
-    defaulting::fill_by(schema, object)
+    let message = "with the defaults from its CRD, the object exceeds the maximum object size";
+    defaulting::apply_schema_defaults(schema, object)
         .then_some(())
-        .ok_or_else(|| why.to_owned())
-}
-
-/// A version in which fields may have owners.
-#[derive(Clone, Debug)]
-pub struct Version {
-    /// With its group.
-    pub api_version: String,
-    /// The schema of its objects.
-    pub schema: Document,
-    /// `specReplicasPath`, if it has the subresource `scale`.
-    pub replicas: Option<Vec<String>>,
-}
-
-/// Where the subresource `scale` finds its numbers: the names on the way to each field.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Scale {
-    /// `specReplicasPath`.
-    pub wanted: Vec<String>,
-    /// `statusReplicasPath`.
-    pub current: Vec<String>,
-    /// `labelSelectorPath`, if it is given. The field there is text.
-    pub selector: Option<Vec<String>>,
+        .ok_or_else(|| message.to_owned())
 }

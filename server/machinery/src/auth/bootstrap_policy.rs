@@ -1,80 +1,80 @@
-//! The roles and bindings that every cluster has (`data/roles.json.gz`), and roles that are made of others.
+//! The default RBAC roles and bindings (`data/roles.json.gz`), and ClusterRole aggregation.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;
 
-use super::escalation::missing;
-use super::rbac::Rule;
-use super::text_at;
+use super::escalation::uncovered;
+use super::rbac::PolicyRule;
+use super::str_at;
 use crate::json::{Value, json};
-use crate::meta::selector::labels::Labels;
+use crate::selector::labels::LabelSelector;
 
 const ROLES: &[u8] = include_bytes!("../../data/roles.json.gz");
 
-/// All of them, as a new cluster has them once the roles that are made of others are filled.
+/// Returns all default roles and bindings, with the rules of aggregated roles filled in.
 ///
 /// # Panics
 ///
-/// If the table in the binary is damaged.
+/// Panics if the embedded data is corrupt.
 pub fn builtin() -> Vec<Value> {
-    let mut text = Vec::new();
+    let mut bytes = Vec::new();
     GzDecoder::new(ROLES)
-        .read_to_end(&mut text)
-        .expect("the roles are part of the binary");
+        .read_to_end(&mut bytes)
+        .expect("the embedded bootstrap policy is valid");
     let mut all: Vec<Value> =
-        serde_json::from_slice(&text).expect("the roles are part of the binary");
-    for (place, rules) in aggregate(&all) {
-        all[place]["rules"] = rules;
+        serde_json::from_slice(&bytes).expect("the embedded bootstrap policy is valid");
+    for (index, rules) in aggregate(&all) {
+        all[index]["rules"] = rules;
     }
     all
 }
 
-/// The cluster roles whose rules are not those of the roles that they select: their places, and the rules that they should have.
+/// Returns the index and the desired rules of each aggregated ClusterRole that is out of date.
 ///
-/// Rules come only from roles that are not made of others themselves. So one pass is enough, and roles that select each other
-/// do not keep a right alive.
+/// Rules are taken only from roles that are not aggregated themselves. One pass is therefore enough, and roles that
+/// select each other cannot keep a stale permission alive.
 pub fn aggregate(objects: &[Value]) -> Vec<(usize, Value)> {
-    let mut places: Vec<usize> = (0..objects.len())
-        .filter(|place| objects[*place]["kind"] == "ClusterRole")
+    let mut indices: Vec<usize> = (0..objects.len())
+        .filter(|index| objects[*index]["kind"] == "ClusterRole")
         .collect();
-    places.sort_by_key(|place| text_at(&objects[*place], "metadata.name"));
-    let parts_of = |place: &usize| {
-        let selectors = objects[*place]["aggregationRule"]["clusterRoleSelectors"].as_array()?;
-        let mut parts = Vec::new();
+    indices.sort_by_key(|index| str_at(&objects[*index], "metadata.name"));
+    let selected_by = |index: &usize| {
+        let selectors = objects[*index]["aggregationRule"]["clusterRoleSelectors"].as_array()?;
+        let mut selected = Vec::new();
         for selector in selectors
             .iter()
-            .filter_map(|selector| Labels::of_object(selector).ok())
+            .filter_map(|selector| LabelSelector::from_value(selector).ok())
         {
-            parts.extend(
-                places
+            selected.extend(
+                indices
                     .iter()
                     .filter(|other| selector.matches(&objects[**other])),
             );
         }
-        Some((*place, parts))
+        Some((*index, selected))
     };
-    let made: BTreeMap<usize, Vec<usize>> = places.iter().filter_map(parts_of).collect();
-    let rules_of = |place: usize| objects[place]["rules"].as_array().into_iter().flatten();
+    let aggregated: BTreeMap<usize, Vec<usize>> = indices.iter().filter_map(selected_by).collect();
+    let rules_of = |index: usize| objects[index]["rules"].as_array().into_iter().flatten();
     let mut changed = Vec::new();
-    for &place in made.keys() {
-        let (mut open, mut seen) = (vec![place], HashSet::new());
-        let (mut rules, mut known) = (Vec::new(), HashSet::new());
-        while let Some(next) = open.pop() {
-            match made.get(&next) {
+    for &index in aggregated.keys() {
+        let (mut stack, mut seen) = (vec![index], HashSet::new());
+        let (mut rules, mut unique) = (Vec::new(), HashSet::new());
+        while let Some(next) = stack.pop() {
+            match aggregated.get(&next) {
                 _ if !seen.insert(next) => {}
-                Some(parts) => open.extend(parts.iter().rev()),
-                None => rules.extend(rules_of(next).filter(|rule| known.insert(*rule))),
+                Some(selected) => stack.extend(selected.iter().rev()),
+                None => rules.extend(rules_of(next).filter(|rule| unique.insert(*rule))),
             }
         }
-        if rules_of(place).collect::<HashSet<_>>() != known {
+        if rules_of(index).collect::<HashSet<_>>() != unique {
             changed.push((
-                place,
+                index,
                 if rules.is_empty() {
                     Value::Null
                 } else {
-                    Value::of(&rules)
+                    Value::from_serialize(&rules)
                 },
             ));
         }
@@ -82,9 +82,9 @@ pub fn aggregate(objects: &[Value]) -> Vec<(usize, Value)> {
     changed
 }
 
-/// Adds to a stored role or binding what the built-in one has and it lacks. Nothing is taken away, and an object that says
-/// `autoupdate: "false"` stays as it is.
-pub fn top_up(stored: &mut Value, builtin: &Value) {
+/// Adds the labels, rules or subjects of a default role or binding that the stored one is missing. Never removes
+/// anything, and skips objects annotated with `autoupdate: "false"`.
+pub fn reconcile(stored: &mut Value, builtin: &Value) {
     if stored["metadata"]["annotations"]["rbac.authorization.kubernetes.io/autoupdate"] == "false" {
         return;
     }
@@ -104,14 +104,24 @@ pub fn top_up(stored: &mut Value, builtin: &Value) {
                 .is_some_and(|all| all.contains(subject))
         };
         let subjects = builtin["subjects"].as_array().into_iter().flatten();
-        // A binding of the same name for another role is somebody else's.
-        let lacking =
+        // A binding with the same name but a different `roleRef` is user-defined.
+        let missing =
             subjects.filter(|subject| stored["roleRef"] == builtin["roleRef"] && !has(subject));
-        ("subjects", lacking.cloned().collect::<Vec<_>>())
+        ("subjects", missing.cloned().collect::<Vec<_>>())
     } else if builtin["aggregationRule"].is_null() && stored["rules"] != builtin["rules"] {
-        let held = Rule::all_of(stored);
-        let lacking = missing(&held.iter().collect::<Vec<_>>(), &Rule::all_of(builtin));
-        ("rules", lacking.iter().flatten().map(Value::of).collect())
+        let held = PolicyRule::from_role(stored);
+        let missing = uncovered(
+            &held.iter().collect::<Vec<_>>(),
+            &PolicyRule::from_role(builtin),
+        );
+        (
+            "rules",
+            missing
+                .iter()
+                .flatten()
+                .map(Value::from_serialize)
+                .collect(),
+        )
     } else {
         return;
     };
@@ -126,7 +136,7 @@ pub fn top_up(stored: &mut Value, builtin: &Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::Action;
+    use crate::auth::Attributes;
 
     fn named(name: &str) -> Value {
         builtin()
@@ -136,27 +146,27 @@ mod tests {
     }
 
     #[test]
-    fn all_roles_of_kubernetes_are_there() {
+    fn all_bootstrap_roles_are_present() {
         let all = builtin();
         let count = |kind: &str| all.iter().filter(|object| object["kind"] == kind).count();
         assert_eq!(
             ["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"].map(count),
             [73, 54, 7, 7]
         );
-        let list = Action {
+        let list = Attributes {
             verb: "list",
             resource: "pods",
-            ..Action::default()
+            ..Attributes::default()
         };
         assert!(
-            Rule::all_of(&named("admin"))
+            PolicyRule::from_role(&named("admin"))
                 .iter()
                 .any(|rule| rule.allows(&list))
         );
     }
 
     #[test]
-    fn roles_that_select_each_other_keep_no_right_of_a_role_that_is_gone() {
+    fn aggregation_cycle_does_not_retain_stale_rules() {
         let role = |name: &str| {
             let all = json!({ "clusterRoleSelectors": [{}] });
             json!({ "kind": "ClusterRole", "metadata": { "name": name }, "aggregationRule": all, "rules": [{ "verbs": ["get"] }] })
@@ -168,19 +178,19 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_role_gets_back_what_it_lacks_unless_it_says_no() {
+    fn reconcile_restores_missing_rules_unless_autoupdate_is_false() {
         let builtin = named("system:basic-user");
-        let own = json!({ "verbs": ["get"], "nonResourceURLs": ["/a"] });
-        let mut stored = json!({ "metadata": {}, "rules": [own] });
-        let mut kept = stored.clone();
-        top_up(&mut stored, &builtin);
+        let custom = json!({ "verbs": ["get"], "nonResourceURLs": ["/a"] });
+        let mut stored = json!({ "metadata": {}, "rules": [custom] });
+        let mut opted_out = stored.clone();
+        reconcile(&mut stored, &builtin);
         assert_eq!(
-            (&stored["rules"][0], Rule::all_of(&stored).len()),
-            (&own, 4)
+            (&stored["rules"][0], PolicyRule::from_role(&stored).len()),
+            (&custom, 4)
         );
-        kept["metadata"]["annotations"] =
+        opted_out["metadata"]["annotations"] =
             json!({ "rbac.authorization.kubernetes.io/autoupdate": "false" });
-        top_up(&mut kept, &builtin);
-        assert_eq!(kept["rules"], json!([own]));
+        reconcile(&mut opted_out, &builtin);
+        assert_eq!(opted_out["rules"], json!([custom]));
     }
 }

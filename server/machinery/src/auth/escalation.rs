@@ -1,75 +1,92 @@
-//! Nobody grants a right that they do not have: compares the rules of a role with those of its author.
+//! RBAC privilege escalation prevention: users may only grant permissions that they hold.
 
 use std::collections::BTreeMap;
 
-use super::rbac::{Rule, has};
-use super::{User, path_fits, resource_fits};
+use super::rbac::{PolicyRule, contains_or_wildcard};
+use super::{UserInfo, path_matches, resource_matches};
 use crate::json::Value;
 
-/// The most words that one comparison looks at. A short rule can stand for billions of single rights.
-const STEPS: usize = 5_000_000;
+/// The maximum number of rule entries that one comparison inspects. A short rule can expand to billions of permissions.
+const MAX_STEPS: usize = 5_000_000;
 
-/// The most missing rights that are collected.
-const MOST_MISSING: usize = 1000;
+/// The maximum number of uncovered permissions that are collected.
+const MAX_UNCOVERED: usize = 1000;
 
-/// The rules are too many to be compared.
+/// The rules are too large to compare.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TooLarge;
 
-/// Collects the rights that are missing.
+/// Collects the requested permissions that are not held.
 struct Comparison {
     steps: usize,
     count: usize,
-    /// The verbs of each group, resource and name.
-    of_objects: BTreeMap<(String, String, Option<String>), Vec<String>>,
-    of_paths: Vec<Rule>,
+    /// The uncovered verbs by group, resource and name.
+    resource_verbs: BTreeMap<(String, String, Option<String>), Vec<String>>,
+    non_resource_rules: Vec<PolicyRule>,
 }
 
 impl Comparison {
-    /// The rules in which a list fits.
-    fn keep<'a>(
+    /// Returns the rules whose `list` matches, and charges the work to the step budget.
+    fn filter_rules<'a>(
         &mut self,
-        rules: &[&'a Rule],
-        list: fn(&Rule) -> &[String],
-        fits: impl Fn(&[String]) -> bool,
-    ) -> Result<Vec<&'a Rule>, TooLarge> {
+        rules: &[&'a PolicyRule],
+        list: fn(&PolicyRule) -> &[String],
+        matches: impl Fn(&[String]) -> bool,
+    ) -> Result<Vec<&'a PolicyRule>, TooLarge> {
         let cost = rules.iter().map(|rule| list(rule).len() + 1).sum::<usize>() + 4;
         self.steps = self.steps.checked_sub(cost).ok_or(TooLarge)?;
         Ok(rules
             .iter()
             .copied()
-            .filter(|rule| fits(list(rule)))
+            .filter(|rule| matches(list(rule)))
             .collect())
     }
 
     fn is_full(&self) -> bool {
-        self.count >= MOST_MISSING
+        self.count >= MAX_UNCOVERED
     }
 
-    fn objects(&mut self, held: &[&Rule], wanted: &Rule) -> Result<(), TooLarge> {
-        let mut names: Vec<_> = wanted.resource_names.iter().map(Some).collect();
+    fn compare_resources(
+        &mut self,
+        held: &[&PolicyRule],
+        requested: &PolicyRule,
+    ) -> Result<(), TooLarge> {
+        let mut names: Vec<_> = requested.resource_names.iter().map(Some).collect();
         if names.is_empty() {
             names.push(None);
         }
-        for group in &wanted.api_groups {
-            let held = self.keep(held, |rule| &rule.api_groups, |list| has(list, group))?;
-            for whole in &wanted.resources {
-                let (resource, part) = whole.split_once('/').unwrap_or((whole, ""));
-                let fits = |one: &String| {
-                    one == whole
-                        || one == "*"
-                        || !part.is_empty() && resource_fits(one, resource, part)
+        for group in &requested.api_groups {
+            let held = self.filter_rules(
+                held,
+                |rule| &rule.api_groups,
+                |list| contains_or_wildcard(list, group),
+            )?;
+            for full_resource in &requested.resources {
+                let (resource, subresource) =
+                    full_resource.split_once('/').unwrap_or((full_resource, ""));
+                let matches = |pattern: &String| {
+                    pattern == full_resource
+                        || pattern == "*"
+                        || !subresource.is_empty()
+                            && resource_matches(pattern, resource, subresource)
                 };
-                let held =
-                    self.keep(&held, |rule| &rule.resources, |list| list.iter().any(fits))?;
-                for verb in &wanted.verbs {
-                    let held = self.keep(&held, |rule| &rule.verbs, |list| has(list, verb))?;
+                let held = self.filter_rules(
+                    &held,
+                    |rule| &rule.resources,
+                    |list| list.iter().any(matches),
+                )?;
+                for verb in &requested.verbs {
+                    let held = self.filter_rules(
+                        &held,
+                        |rule| &rule.verbs,
+                        |list| contains_or_wildcard(list, verb),
+                    )?;
                     for &name in &names {
-                        let fits = |list: &[String]| {
+                        let matches = |list: &[String]| {
                             list.is_empty() || name.is_some_and(|name| list.contains(name))
                         };
                         if self
-                            .keep(&held, |rule| &rule.resource_names, fits)?
+                            .filter_rules(&held, |rule| &rule.resource_names, matches)?
                             .is_empty()
                         {
                             if self.is_full() {
@@ -77,12 +94,15 @@ impl Comparison {
                             }
                             self.count += 1
                                 + (group.len()
-                                    + whole.len()
+                                    + full_resource.len()
                                     + verb.len()
                                     + name.map_or(0, String::len))
                                     / 256;
-                            let place = (group.clone(), whole.clone(), name.cloned());
-                            self.of_objects.entry(place).or_default().push(verb.clone());
+                            let key = (group.clone(), full_resource.clone(), name.cloned());
+                            self.resource_verbs
+                                .entry(key)
+                                .or_default()
+                                .push(verb.clone());
                         }
                     }
                 }
@@ -91,24 +111,28 @@ impl Comparison {
         Ok(())
     }
 
-    fn paths(&mut self, held: &[&Rule], wanted: &Rule) -> Result<(), TooLarge> {
-        for path in &wanted.paths {
-            let held = self.keep(
+    fn paths(&mut self, held: &[&PolicyRule], requested: &PolicyRule) -> Result<(), TooLarge> {
+        for path in &requested.paths {
+            let held = self.filter_rules(
                 held,
                 |rule| &rule.paths,
-                |list| list.iter().any(|one| path_fits(one, path)),
+                |list| list.iter().any(|pattern| path_matches(pattern, path)),
             )?;
-            for verb in &wanted.verbs {
+            for verb in &requested.verbs {
                 if self
-                    .keep(&held, |rule| &rule.verbs, |list| has(list, verb))?
+                    .filter_rules(
+                        &held,
+                        |rule| &rule.verbs,
+                        |list| contains_or_wildcard(list, verb),
+                    )?
                     .is_empty()
                     && !self.is_full()
                 {
                     self.count += 1 + (path.len() + verb.len()) / 256;
-                    self.of_paths.push(Rule {
+                    self.non_resource_rules.push(PolicyRule {
                         verbs: vec![verb.clone()],
                         paths: vec![path.clone()],
-                        ..Rule::default()
+                        ..PolicyRule::default()
                     });
                 }
             }
@@ -117,51 +141,61 @@ impl Comparison {
     }
 }
 
-/// The rights of `wanted` that `held` lacks; about a thousand of them at most.
+/// Returns the permissions in `requested` that `held` does not cover, up to about a thousand.
 ///
 /// # Errors
 ///
-/// If the comparison would take too long.
-pub fn missing(held: &[&Rule], wanted: &[Rule]) -> Result<Vec<Rule>, TooLarge> {
+/// Fails if the comparison would take too long.
+pub fn uncovered(
+    held: &[&PolicyRule],
+    requested: &[PolicyRule],
+) -> Result<Vec<PolicyRule>, TooLarge> {
     let mut comparison = Comparison {
-        steps: STEPS,
+        steps: MAX_STEPS,
         count: 0,
-        of_objects: BTreeMap::new(),
-        of_paths: Vec::new(),
+        resource_verbs: BTreeMap::new(),
+        non_resource_rules: Vec::new(),
     };
-    for rule in wanted {
-        comparison.objects(held, rule)?;
+    for rule in requested {
+        comparison.compare_resources(held, rule)?;
         comparison.paths(held, rule)?;
         if comparison.is_full() {
             break;
         }
     }
-    let of_objects = comparison
-        .of_objects
-        .into_iter()
-        .map(|((group, resource, name), verbs)| Rule {
-            verbs,
-            api_groups: vec![group],
-            resources: vec![resource],
-            resource_names: name.into_iter().collect(),
-            paths: Vec::new(),
-        });
-    Ok(of_objects.chain(comparison.of_paths).collect())
+    let resource_verbs =
+        comparison
+            .resource_verbs
+            .into_iter()
+            .map(|((group, resource, name), verbs)| PolicyRule {
+                verbs,
+                api_groups: vec![group],
+                resources: vec![resource],
+                resource_names: name.into_iter().collect(),
+                paths: Vec::new(),
+            });
+    Ok(resource_verbs
+        .chain(comparison.non_resource_rules)
+        .collect())
 }
 
-/// Checks that a user with some rules may grant others.
+/// Checks that a user who holds the rules `held` may grant the rules `requested`.
 ///
 /// # Errors
 ///
-/// Why not, in upstream's words.
-pub fn check(user: &User, held: &[&Rule], wanted: &[Rule]) -> Result<(), String> {
-    let missing = missing(held, wanted).map_err(|TooLarge| {
+/// Returns upstream's error message, which lists the missing permissions.
+pub fn confirm_no_escalation(
+    user: &UserInfo,
+    held: &[&PolicyRule],
+    requested: &[PolicyRule],
+) -> Result<(), String> {
+    let uncovered = uncovered(held, requested).map_err(|TooLarge| {
         "the role has too many rules to be compared with yours; split it, or ask for the verb escalate or bind".to_owned()
     })?;
-    if missing.is_empty() {
+    if uncovered.is_empty() {
         return Ok(());
     }
-    let mut lines: Vec<String> = missing.iter().map(line).collect();
+    let mut lines: Vec<String> = uncovered.iter().map(compact_string).collect();
     lines.sort();
     lines.dedup();
     Err(format!(
@@ -172,27 +206,28 @@ pub fn check(user: &User, held: &[&Rule], wanted: &[Rule]) -> Result<(), String>
     ))
 }
 
-/// Every right that there is.
-pub fn everything() -> [Rule; 2] {
+/// Returns the rules that grant every permission.
+pub fn full_authority() -> [PolicyRule; 2] {
     let all = || vec!["*".to_owned()];
     [
-        Rule {
+        PolicyRule {
             verbs: all(),
             api_groups: all(),
             resources: all(),
-            ..Rule::default()
+            ..PolicyRule::default()
         },
-        Rule {
+        PolicyRule {
             verbs: all(),
             paths: all(),
-            ..Rule::default()
+            ..PolicyRule::default()
         },
     ]
 }
 
-/// Whether a change touches only owners and finalizers. The garbage collector makes such changes, and has few rights.
-pub fn only_tidies(old: &Value, new: &Value) -> bool {
-    let bare = |object: &Value| {
+/// Returns whether an update changes only `ownerReferences` and finalizers. The garbage collector makes such updates
+/// and has few permissions.
+pub fn is_only_mutating_gc_fields(old: &Value, new: &Value) -> bool {
+    let without_gc_fields = |object: &Value| {
         let mut object = object.clone();
         if let Some(metadata) = object["metadata"].as_object_mut() {
             metadata.retain(|name, _| {
@@ -201,16 +236,16 @@ pub fn only_tidies(old: &Value, new: &Value) -> bool {
         }
         object
     };
-    bare(old) == bare(new)
+    without_gc_fields(old) == without_gc_fields(new)
 }
 
-/// A list as Go's `%q` prints it.
+/// Formats a list like Go's `%q`.
 pub fn quoted(list: &[String]) -> String {
-    let words: Vec<String> = list.iter().map(|word| format!("{word:?}")).collect();
-    format!("[{}]", words.join(" "))
+    let items: Vec<String> = list.iter().map(|item| format!("{item:?}")).collect();
+    format!("[{}]", items.join(" "))
 }
 
-fn line(rule: &Rule) -> String {
+fn compact_string(rule: &PolicyRule) -> String {
     let parts = [
         ("APIGroups", &rule.api_groups),
         ("Resources", &rule.resources),
@@ -229,13 +264,13 @@ fn line(rule: &Rule) -> String {
 mod tests {
     use super::*;
 
-    /// `verbs groups resources names`, each with commas.
-    fn rule(text: &str) -> Rule {
-        let mut lists = text
+    /// Parses `verbs groups resources names`, each a comma-separated list.
+    fn rule(source: &str) -> PolicyRule {
+        let mut lists = source
             .split(' ')
             .map(|list| list.split(',').map(str::to_owned).collect());
         let mut next = || lists.next().unwrap_or_default();
-        Rule {
+        PolicyRule {
             verbs: next(),
             api_groups: next(),
             resources: next(),
@@ -245,8 +280,8 @@ mod tests {
     }
 
     #[test]
-    fn a_star_is_covered_only_by_a_star() {
-        for (held, wanted, is_covered) in [
+    fn wildcard_is_covered_only_by_wildcard() {
+        for (held, requested, is_covered) in [
             ("get,list g a,b", "get g a", true),
             ("get g a", "get g a n", true),
             ("get g a n", "get g a", false),
@@ -260,19 +295,29 @@ mod tests {
             ("get g a/status", "get g */status", false),
             ("* * *", "* * *,a/b", true),
         ] {
-            let missing = missing(&[&rule(held)], &[rule(wanted)]).unwrap();
-            assert_eq!(missing.is_empty(), is_covered, "{held} / {wanted}");
+            let uncovered = uncovered(&[&rule(held)], &[rule(requested)]).unwrap();
+            assert_eq!(uncovered.is_empty(), is_covered, "{held} / {requested}");
         }
-        assert_eq!(missing(&[&rule("* * *")], &everything()).unwrap().len(), 1);
+        assert_eq!(
+            uncovered(&[&rule("* * *")], &full_authority())
+                .unwrap()
+                .len(),
+            1
+        );
     }
 
     #[test]
-    fn a_rule_that_stands_for_billions_of_rights_is_refused_early() {
+    fn rule_that_expands_to_billions_of_permissions_is_rejected_early() {
         let many: Vec<String> = (0..2000).map(|number| format!("w{number}")).collect();
         let huge = [rule(
             &[many.join(","), many.join(","), many.join(",")].join(" "),
         )];
-        assert_eq!(missing(&[&rule("* * *")], &huge), Err(TooLarge));
-        assert!(check(&User::default(), &[], &huge).unwrap_err().len() < 100_000);
+        assert_eq!(uncovered(&[&rule("* * *")], &huge), Err(TooLarge));
+        assert!(
+            confirm_no_escalation(&UserInfo::default(), &[], &huge)
+                .unwrap_err()
+                .len()
+                < 100_000
+        );
     }
 }

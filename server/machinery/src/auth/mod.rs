@@ -1,15 +1,15 @@
-//! Who may do what: users, the questions that are asked about them, and the rules that answer.
+//! Authentication and authorization: user info, request attributes and policies.
 //!
-//! - `rbac`: roles and bindings, with an index by subject. `escalation`: nobody grants what they do not have.
-//! - `roles`: the roles that every cluster has, and those that are made of others.
-//! - `nodes`: what a kubelet may ask for. `restriction`: what it may write.
-//! - `audit`: which requests are written down. `claims`: the user of another issuer's token.
+//! - [`rbac`]: roles and bindings, indexed by subject. [`escalation`]: privilege escalation prevention.
+//! - [`bootstrap_policy`]: the default roles and ClusterRole aggregation.
+//! - [`node_authorizer`]: the Node authorizer for kubelets.
+//! - [`audit`]: the audit policy. [`oidc`]: OIDC claim mapping.
 
 pub mod audit;
 pub mod bootstrap_policy;
-pub mod claims;
 pub mod escalation;
 pub mod node_authorizer;
+pub mod oidc;
 pub mod rbac;
 
 use std::collections::BTreeMap;
@@ -17,41 +17,41 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::json::Value;
-use crate::meta::status::{About, Status};
+use crate::meta::status::{ObjectRef, Status};
 
-/// The group that may do everything.
-pub const MASTERS: &str = "system:masters";
-/// The group of everybody who is known.
-pub const AUTHENTICATED: &str = "system:authenticated";
-/// The group of everybody else.
-pub const UNAUTHENTICATED: &str = "system:unauthenticated";
-/// The user who shows nothing.
-pub const ANONYMOUS: &str = "system:anonymous";
-/// The entry of [`User::extra`] that says which certificate or token was shown.
-pub const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
+/// The superuser group.
+pub const MASTERS_GROUP: &str = "system:masters";
+/// The group of all authenticated users.
+pub const AUTHENTICATED_GROUP: &str = "system:authenticated";
+/// The group of anonymous users.
+pub const UNAUTHENTICATED_GROUP: &str = "system:unauthenticated";
+/// The username of requests without credentials.
+pub const ANONYMOUS_USER: &str = "system:anonymous";
+/// The key in [`UserInfo::extra`] that identifies the certificate or token used to authenticate.
+pub const CREDENTIAL_ID_KEY: &str = "authentication.kubernetes.io/credential-id";
 
-const ACCOUNT: &str = "system:serviceaccount:";
+const SERVICE_ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 
-/// Somebody who sends requests. As JSON it is Kubernetes' `UserInfo`.
+/// The identity of a client. Serializes as Kubernetes' `UserInfo`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(default)]
-pub struct User {
-    /// The name that bindings and logs use.
+pub struct UserInfo {
+    /// The username, as used in bindings and logs.
     #[serde(rename = "username", skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// Tells apart users who had the same name at different times.
+    /// Distinguishes users that had the same name at different times.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub uid: String,
-    /// The groups that the user is in.
+    /// The groups that the user belongs to.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<String>,
-    /// What else is known.
+    /// Additional information from the authenticator.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub extra: BTreeMap<String, Vec<String>>,
 }
 
-impl User {
-    /// A user with a name and groups.
+impl UserInfo {
+    /// Creates a user with the given name and groups.
     pub fn new(name: &str, groups: &[&str]) -> Self {
         Self {
             name: name.to_owned(),
@@ -60,148 +60,151 @@ impl User {
         }
     }
 
-    /// The user of a service account.
-    pub fn of_account(namespace: &str, name: &str) -> Self {
-        let own = format!("system:serviceaccounts:{namespace}");
+    /// Creates the user of a service account.
+    pub fn for_service_account(namespace: &str, name: &str) -> Self {
+        let namespace_group = format!("system:serviceaccounts:{namespace}");
         Self::new(
-            &account_name(namespace, name),
-            &["system:serviceaccounts", &own],
+            &service_account_username(namespace, name),
+            &["system:serviceaccounts", &namespace_group],
         )
     }
 
-    /// The same user, in the group of those who are known or of those who are not.
+    /// Adds `system:authenticated`, or `system:unauthenticated` for the anonymous user.
     #[must_use]
-    pub fn grouped(mut self) -> Self {
-        let is_anonymous = self.name == ANONYMOUS;
-        if !self.is_in(UNAUTHENTICATED) && (is_anonymous || !self.is_in(AUTHENTICATED)) {
+    pub fn with_authentication_group(mut self) -> Self {
+        let is_anonymous = self.name == ANONYMOUS_USER;
+        if !self.is_in_group(UNAUTHENTICATED_GROUP)
+            && (is_anonymous || !self.is_in_group(AUTHENTICATED_GROUP))
+        {
             let group = if is_anonymous {
-                UNAUTHENTICATED
+                UNAUTHENTICATED_GROUP
             } else {
-                AUTHENTICATED
+                AUTHENTICATED_GROUP
             };
             self.groups.push(group.to_owned());
         }
         self
     }
 
-    /// Whether the user is in a group.
-    pub fn is_in(&self, group: &str) -> bool {
-        self.groups.iter().any(|one| one == group)
+    /// Returns whether the user belongs to `group`.
+    pub fn is_in_group(&self, group: &str) -> bool {
+        self.groups.iter().any(|item| item == group)
     }
 
-    /// The name of the node, if the user is a kubelet.
+    /// Returns the node name if the user is a kubelet.
     pub fn node(&self) -> Option<&str> {
         let name = self.name.strip_prefix("system:node:");
-        name.filter(|_| self.is_in("system:nodes"))
+        name.filter(|_| self.is_in_group("system:nodes"))
     }
 }
 
-fn account_name(namespace: &str, name: &str) -> String {
-    format!("{ACCOUNT}{namespace}:{name}")
+fn service_account_username(namespace: &str, name: &str) -> String {
+    format!("{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}")
 }
 
-/// The namespace and the name of a service account, from the name of its user.
-pub fn account_of(user: &str) -> Option<(&str, &str)> {
-    let (namespace, name) = user.strip_prefix(ACCOUNT)?.split_once(':')?;
-    let is_name = |text: &str| {
+/// Splits a service account username into namespace and name.
+pub fn split_service_account_username(user: &str) -> Option<(&str, &str)> {
+    let (namespace, name) = user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')?;
+    let is_name = |name: &str| {
         let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
-        !text.is_empty() && text.bytes().all(is_allowed)
+        !name.is_empty() && name.bytes().all(is_allowed)
     };
     (is_name(namespace) && is_name(name)).then_some((namespace, name))
 }
 
-/// What somebody wants to do.
+/// The attributes of a request that authorizers evaluate, like upstream's `authorizer.Attributes`.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Action<'a> {
-    /// `get`, `create`, `bind` and so on. For a path it is the HTTP method in lower case.
+pub struct Attributes<'a> {
+    /// `get`, `create`, `bind` and so on. For a non-resource request, the lowercase HTTP method.
     pub verb: &'a str,
-    /// The path, if the action is not about objects. Then the fields below are empty.
+    /// The path of a non-resource request. If set, the fields below are empty.
     pub path: Option<&'a str>,
-    /// The API group; empty for the core.
+    /// The API group; empty for the core group.
     pub group: &'a str,
     /// The API version.
     pub version: &'a str,
-    /// The plural of the kind.
+    /// The resource, such as `pods`.
     pub resource: &'a str,
-    /// The part of the object.
+    /// The subresource, such as `log`.
     pub subresource: &'a str,
-    /// Empty for the whole cluster.
+    /// Empty at cluster scope.
     pub namespace: &'a str,
     /// Empty for a collection.
     pub name: &'a str,
-    /// The field selector of a list, a watch or the deletion of a collection.
-    pub fields: &'a str,
+    /// The field selector of a `list`, `watch` or `deletecollection` request.
+    pub field_selector: &'a str,
 }
 
-impl Action<'_> {
-    /// The error for a user who may not do it, in upstream's words.
-    pub fn forbidden(&self, user: &User, reason: &str) -> Status {
+impl Attributes<'_> {
+    /// Builds the `Forbidden` status for this request, with upstream's message.
+    pub fn forbidden(&self, user: &UserInfo, reason: &str) -> Status {
         let Self {
             verb,
             group,
             namespace,
             ..
         } = *self;
-        let what = match self.path {
+        let target = match self.path {
             Some(path) => format!("path {path:?}"),
             None => {
-                let resource = self.whole_resource();
-                let place = match namespace {
+                let resource = self.resource_with_subresource();
+                let scope = match namespace {
                     "" => "at the cluster scope".to_owned(),
                     _ => format!("in the namespace {namespace:?}"),
                 };
-                format!("resource {resource:?} in API group {group:?} {place}")
+                format!("resource {resource:?} in API group {group:?} {scope}")
             }
         };
-        let mut why = format!("User {:?} cannot {verb} {what}", user.name)
+        let mut message = format!("User {:?} cannot {verb} {target}", user.name)
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;");
         if !reason.is_empty() {
-            why = format!("{why}: {reason}");
+            message = format!("{message}: {reason}");
         }
-        Status::forbidden(self.about(), &why)
+        Status::forbidden(self.status_details(), &message)
     }
 
-    /// What errors name.
-    pub fn about(&self) -> About {
-        About {
+    /// Returns the group, resource and name for the details of an error status.
+    pub fn status_details(&self) -> ObjectRef {
+        ObjectRef {
             group: self.group.to_owned(),
             kind: self.resource.to_owned(),
             name: self.name.to_owned(),
         }
     }
 
-    /// `pods`, or `pods/log`.
-    fn whole_resource(&self) -> String {
+    /// Returns `pods` or `pods/log`.
+    fn resource_with_subresource(&self) -> String {
         match self.subresource {
             "" => self.resource.to_owned(),
-            part => format!("{}/{part}", self.resource),
+            subresource => format!("{}/{subresource}", self.resource),
         }
     }
 }
 
-/// Whether a path fits a pattern, which may end with `*`.
-fn path_fits(pattern: &str, path: &str) -> bool {
+/// Returns whether a path matches a pattern, which may end with `*`.
+fn path_matches(pattern: &str, path: &str) -> bool {
     pattern == path || pattern.ends_with('*') && path.starts_with(pattern.trim_end_matches('*'))
 }
 
-/// Whether a resource and its part fit a pattern: `*`, `pods`, `pods/log` or `*/scale`.
-fn resource_fits(pattern: &str, resource: &str, subresource: &str) -> bool {
-    let fits = |name: &str| match pattern.strip_prefix(name) {
+/// Returns whether a resource and subresource match a pattern: `*`, `pods`, `pods/log` or `*/scale`.
+fn resource_matches(pattern: &str, resource: &str, subresource: &str) -> bool {
+    let matches = |name: &str| match pattern.strip_prefix(name) {
         Some("") => subresource.is_empty(),
         Some(rest) => !subresource.is_empty() && rest.strip_prefix('/') == Some(subresource),
         None => false,
     };
-    pattern == "*" || fits(resource) || fits("*")
+    pattern == "*" || matches(resource) || matches("*")
 }
 
-/// The values at a path such as `spec.volumes.*.secretRef`. Lists on the way are entered, and `*` is every field.
+/// Returns the values at a path such as `spec.volumes.*.secretRef`. Lists are flattened, and `*` matches every field.
 pub(crate) fn values_at<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
     let mut found = vec![value];
     for name in path.split('.') {
         let fields = found.into_iter().filter_map(Value::as_object).flatten();
-        let named = fields.filter(|(one, field)| (name == "*" || *one == name) && !field.is_null());
+        let named =
+            fields.filter(|(item, field)| (name == "*" || *item == name) && !field.is_null());
         let items = |field: &'a Value| {
             field
                 .as_array()
@@ -212,8 +215,8 @@ pub(crate) fn values_at<'a>(value: &'a Value, path: &str) -> Vec<&'a Value> {
     found
 }
 
-/// The text at such a path; empty if there is none.
-pub(crate) fn text_at<'a>(value: &'a Value, path: &str) -> &'a str {
+/// Returns the string at a dotted path, or an empty string.
+pub(crate) fn str_at<'a>(value: &'a Value, path: &str) -> &'a str {
     let found = path.split('.').fold(value, |value, name| &value[name]);
     found.as_str().unwrap_or_default()
 }
@@ -223,8 +226,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_for_a_resource_does_not_cover_its_parts() {
-        for (pattern, resource, part, fits) in [
+    fn resource_pattern_does_not_match_subresources() {
+        for (pattern, resource, subresource, matches) in [
             ("pods", "pods", "", true),
             ("pods", "pods", "exec", false),
             ("pods/exec", "pods", "exec", true),
@@ -237,17 +240,17 @@ mod tests {
             ("*", "pods", "exec", true),
         ] {
             assert_eq!(
-                resource_fits(pattern, resource, part),
-                fits,
-                "{pattern} {resource} {part}"
+                resource_matches(pattern, resource, subresource),
+                matches,
+                "{pattern} {resource} {subresource}"
             );
         }
     }
 
     #[test]
-    fn only_a_well_formed_name_is_that_of_a_service_account() {
+    fn malformed_service_account_usernames_are_rejected() {
         assert_eq!(
-            account_of("system:serviceaccount:a:b.c"),
+            split_service_account_username("system:serviceaccount:a:b.c"),
             Some(("a", "b.c"))
         );
         for name in [
@@ -256,7 +259,7 @@ mod tests {
             "system:serviceaccount:a:b:c",
             "a:b",
         ] {
-            assert_eq!(account_of(name), None, "{name}");
+            assert_eq!(split_service_account_username(name), None, "{name}");
         }
     }
 }

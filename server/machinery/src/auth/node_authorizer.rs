@@ -1,161 +1,164 @@
-//! What a kubelet may ask for: its own node, its own pods, and what these pods use.
+//! The Node authorizer: a kubelet may access its own Node, its own pods, and the objects that those pods reference.
 
 use std::sync::LazyLock;
 
-use super::rbac::Rule;
-use super::{Action, bootstrap_policy, text_at, values_at};
+use super::rbac::PolicyRule;
+use super::{Attributes, bootstrap_policy, str_at, values_at};
 use crate::json::Value;
-use crate::meta::selector::fields;
+/// The annotation that marks a mirror pod, which represents a static pod.
+pub use crate::meta::MIRROR_POD_ANNOTATION;
+use crate::selector::fields;
 
-/// The annotation of a pod that only mirrors a file on its node.
-pub const MIRROR: &str = "kubernetes.io/config.mirror";
-
-/// The answer to a kubelet.
+/// The decision of the Node authorizer.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// It may.
-    Allowed,
-    /// It may if the object belongs to its node, or to one of its pods.
-    IfRelated,
-    /// It may not, unless a role allows it. The reason is upstream's, and may be empty.
-    Refused(String),
+pub enum Decision {
+    /// The request is allowed.
+    Allow,
+    /// The request is allowed if the object is related to the node or to one of its pods.
+    AllowIfRelated,
+    /// The request is denied unless RBAC allows it. Holds upstream's reason, which may be empty.
+    NoOpinion(String),
 }
 
-/// What all kubelets may do with the kinds that are not named below.
-static RULES: LazyLock<Vec<Rule>> = LazyLock::new(|| {
+/// The static rules for resources that [`authorize`] does not handle specially.
+static RULES: LazyLock<Vec<PolicyRule>> = LazyLock::new(|| {
     let role = bootstrap_policy::builtin()
         .into_iter()
         .find(|role| role["metadata"]["name"] == "system:node");
-    Rule::all_of(&role.unwrap_or_default())
+    PolicyRule::from_role(&role.unwrap_or_default())
 });
 
-/// Decides about an action of the kubelet of a node.
-pub fn decide(node: &str, action: &Action<'_>) -> Verdict {
-    let Action {
+/// Authorizes a request from the kubelet of `node`.
+pub fn authorize(node: &str, attrs: &Attributes<'_>) -> Decision {
+    let Attributes {
         verb,
-        subresource: part,
+        subresource,
         name,
         namespace,
         ..
-    } = *action;
+    } = *attrs;
     let is = |verbs: &[&str]| verbs.contains(&verb);
-    let no = |why: &str| Verdict::Refused(why.to_owned());
+    let no_opinion = |reason: &str| Decision::NoOpinion(reason.to_owned());
     let related = || {
         if name.is_empty() {
-            no("No Object name found")
+            no_opinion("No Object name found")
         } else {
-            Verdict::IfRelated
+            Decision::AllowIfRelated
         }
     };
-    let get = || match (verb, part) {
+    let get = || match (verb, subresource) {
         ("get", "") => related(),
-        ("get", _) => no("cannot get subresource"),
-        _ => no("can only get individual resources of this type"),
+        ("get", _) => no_opinion("cannot get subresource"),
+        _ => no_opinion("can only get individual resources of this type"),
     };
-    let read = || match (is(&["get", "list", "watch"]), part, namespace) {
-        (false, ..) => no("can only read resources of this type"),
-        (_, "", "") => no("can only read namespaced object of this type"),
+    let read = || match (is(&["get", "list", "watch"]), subresource, namespace) {
+        (false, ..) => no_opinion("can only read resources of this type"),
+        (_, "", "") => no_opinion("can only read namespaced object of this type"),
         (_, "", _) => related(),
-        _ => no("cannot read subresource"),
+        _ => no_opinion("cannot read subresource"),
     };
-    let is_selected =
-        || fields::required(action.fields, "spec.nodeName").is_some_and(|one| one == node);
-    let selected = |why: &str| {
+    let is_selected = || {
+        fields::requires_exact_match(attrs.field_selector, "spec.nodeName")
+            .is_some_and(|item| item == node)
+    };
+    let selected = |reason: &str| {
         if is_selected() {
-            Verdict::Allowed
+            Decision::Allow
         } else {
-            no(why)
+            no_opinion(reason)
         }
     };
     let is_single = is(&["get", "create", "update", "patch", "delete"]);
     let own = |what: &str| match verb == "create" || name == node {
-        true => Verdict::Allowed,
-        false => no(&format!(
+        true => Decision::Allow,
+        false => no_opinion(&format!(
             "can only access {what} with the same name as the requesting node"
         )),
     };
-    match (action.group, action.resource) {
-        _ if node.is_empty() => no("unknown node for user \"system:node:\""),
+    match (attrs.group, attrs.resource) {
+        _ if node.is_empty() => no_opinion("unknown node for user \"system:node:\""),
         ("", "secrets" | "configmaps") => read(),
-        ("", "persistentvolumeclaims") if part == "status" => match verb {
+        ("", "persistentvolumeclaims") if subresource == "status" => match verb {
             "update" | "patch" => related(),
-            _ => no("can only get/update/patch this type"),
+            _ => no_opinion("can only get/update/patch this type"),
         },
         ("", "persistentvolumeclaims" | "persistentvolumes")
         | ("resource.k8s.io", "resourceclaims")
         | ("storage.k8s.io", "volumeattachments") => get(),
-        ("", "serviceaccounts") => match (verb, part) {
+        ("", "serviceaccounts") => match (verb, subresource) {
             ("get", "") => read(),
             _ if verb != "create" || name.is_empty() => {
-                no("can only create tokens for individual service accounts")
+                no_opinion("can only create tokens for individual service accounts")
             }
             (_, "token") => related(),
-            _ => no("can only create token subresource of serviceaccount"),
+            _ => no_opinion("can only create token subresource of serviceaccount"),
         },
         ("coordination.k8s.io", "leases") => match (is_single, namespace) {
-            (false, _) => no("can only get, create, update, patch, or delete a node lease"),
+            (false, _) => no_opinion("can only get, create, update, patch, or delete a node lease"),
             (_, "kube-node-lease") => own("node lease"),
-            _ => no("can only access leases in the \"kube-node-lease\" system namespace"),
+            _ => no_opinion("can only access leases in the \"kube-node-lease\" system namespace"),
         },
-        ("storage.k8s.io", "csinodes") => match part {
+        ("storage.k8s.io", "csinodes") => match subresource {
             "" if is_single => own("CSINode"),
-            "" => no("can only get, create, update, patch, or delete a CSINode"),
-            "status" => no("CSINode status access requires CSIVolumeHealth feature"),
-            _ => no("cannot authorize CSINode subresources"),
+            "" => no_opinion("can only get, create, update, patch, or delete a CSINode"),
+            "status" => no_opinion("CSINode status access requires CSIVolumeHealth feature"),
+            _ => no_opinion("cannot authorize CSINode subresources"),
         },
         ("resource.k8s.io", "resourceslices") => match verb {
-            _ if !part.is_empty() => no("cannot authorize ResourceSlice subresources"),
-            "create" => Verdict::Allowed,
+            _ if !subresource.is_empty() => {
+                no_opinion("cannot authorize ResourceSlice subresources")
+            }
+            "create" => Decision::Allow,
             _ if is_single => related(),
             "list" | "watch" | "deletecollection" => selected(
                 "can only list/watch/deletecollection resourceslices with nodeName field selector",
             ),
-            _ => no(
+            _ => no_opinion(
                 "only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, \
                      delete, deletecollection",
             ),
         },
         ("certificates.k8s.io", "podcertificaterequests") => match verb {
-            _ if !part.is_empty() => {
-                no("nodes may not access the status subresource of PodCertificateRequests")
+            _ if !subresource.is_empty() => {
+                no_opinion("nodes may not access the status subresource of PodCertificateRequests")
             }
-            "create" => Verdict::Allowed,
+            "create" => Decision::Allow,
             "get" => related(),
             "list" | "watch" => {
                 selected("can only list/watch podcertificaterequests with nodeName field selector")
             }
-            _ => no(&format!("nodes may not {verb} podcertificaterequests")),
+            _ => no_opinion(&format!("nodes may not {verb} podcertificaterequests")),
         },
-        ("", "nodes") => match (part, verb) {
-            ("", "create") | ("" | "status", "update" | "patch") => Verdict::Allowed,
+        ("", "nodes") => match (subresource, verb) {
+            ("", "create") | ("" | "status", "update" | "patch") => Decision::Allow,
             ("", "get" | "list" | "watch") => match name {
-                _ if name == node => Verdict::Allowed,
-                "" => no(&format!(
+                _ if name == node => Decision::Allow,
+                "" => no_opinion(&format!(
                     "node '{node}' cannot read all nodes, only its own Node object"
                 )),
-                _ => no(&format!(
+                _ => no_opinion(&format!(
                     "node '{node}' cannot read '{name}', only its own Node object"
                 )),
             },
-            _ => no(""),
+            _ => no_opinion(""),
         },
-        ("", "pods") => match (part, verb) {
+        ("", "pods") => match (subresource, verb) {
             ("", "get") => related(),
             ("", "list" | "watch") if !name.is_empty() && !is_selected() => related(),
             ("", "list" | "watch") => {
                 selected("can only list/watch pods with spec.nodeName field selector")
             }
             ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => {
-                Verdict::Allowed
+                Decision::Allow
             }
-            _ => no(""),
+            _ => no_opinion(""),
         },
-        _ if RULES.iter().any(|rule| rule.allows(action)) => Verdict::Allowed,
-        _ => no(""),
+        _ if RULES.iter().any(|rule| rule.allows(attrs)) => Decision::Allow,
+        _ => no_opinion(""),
     }
 }
 
-/// Where a pod names other objects of its namespace. `spec.*` stands for the three lists of containers.
+/// The fields in which a pod references other objects in its namespace. `spec.*` covers the three container lists.
 const REFERENCES: [(&str, &[&str]); 5] = [
     ("serviceaccounts", &["spec.serviceAccountName"]),
     (
@@ -194,11 +197,11 @@ const REFERENCES: [(&str, &[&str]); 5] = [
     ),
 ];
 
-/// The names of the objects of a resource that a pod names.
-pub fn named_by(pod: &Value, resource: &str) -> Vec<String> {
+/// Returns the names of the objects of `resource` that a pod references.
+pub fn referenced_names(pod: &Value, resource: &str) -> Vec<String> {
     let paths = REFERENCES
         .iter()
-        .filter(|(one, _)| *one == resource)
+        .filter(|(item, _)| *item == resource)
         .flat_map(|(_, paths)| *paths);
     let names = paths
         .flat_map(|path| values_at(pod, path))
@@ -208,35 +211,41 @@ pub fn named_by(pod: &Value, resource: &str) -> Vec<String> {
         .map(str::to_owned)
         .collect();
     if resource == "persistentvolumeclaims" {
-        // The claim of an ephemeral volume is named after the pod and the volume.
+        // The PVC of an ephemeral volume is named after the pod and the volume.
         let volumes = values_at(pod, "spec.volumes")
             .into_iter()
             .filter(|volume| volume["ephemeral"].is_object());
         names.extend(volumes.map(|volume| {
             format!(
                 "{}-{}",
-                text_at(pod, "metadata.name"),
-                text_at(volume, "name")
+                str_at(pod, "metadata.name"),
+                str_at(volume, "name")
             )
         }));
     }
     names
 }
 
-/// The names of the objects of a resource that a kubelet may read for a pod. A mirror pod gives no right: the kubelet has
-/// written it.
-pub fn used_by(pod: &Value, resource: &str) -> Vec<String> {
-    match pod["metadata"]["annotations"][MIRROR] {
-        Value::Null => named_by(pod, resource),
+/// Returns the names of the objects of `resource` that a kubelet may read on behalf of a pod. A mirror pod grants no
+/// access, because the kubelet created it.
+pub fn readable_names(pod: &Value, resource: &str) -> Vec<String> {
+    match pod["metadata"]["annotations"][MIRROR_POD_ANNOTATION] {
+        Value::Null => referenced_names(pod, resource),
         _ => Vec::new(),
     }
 }
 
-/// Whether a node needs a secret to mount a persistent volume.
-pub fn mounts_with(volume: &Value, namespace: &str, name: &str) -> bool {
-    let of_claim = text_at(volume, "spec.claimRef.namespace");
-    let is_it = |home: &str, secret: &str| {
-        secret == name && namespace == if home.is_empty() { of_claim } else { home }
+/// Returns whether a node needs the given secret to mount a PersistentVolume.
+pub fn volume_references_secret(volume: &Value, namespace: &str, name: &str) -> bool {
+    let claim_namespace = str_at(volume, "spec.claimRef.namespace");
+    let matches = |secret_namespace: &str, secret: &str| {
+        secret == name
+            && namespace
+                == if secret_namespace.is_empty() {
+                    claim_namespace
+                } else {
+                    secret_namespace
+                }
     };
     let paths = [
         "*.secretRef",
@@ -247,9 +256,9 @@ pub fn mounts_with(volume: &Value, namespace: &str, name: &str) -> bool {
     let mut secrets = paths
         .iter()
         .flat_map(|path| values_at(&volume["spec"], path));
-    secrets.any(|secret| is_it(text_at(secret, "namespace"), text_at(secret, "name")))
-        || is_it(
-            text_at(volume, "spec.azureFile.secretNamespace"),
-            text_at(volume, "spec.azureFile.secretName"),
+    secrets.any(|secret| matches(str_at(secret, "namespace"), str_at(secret, "name")))
+        || matches(
+            str_at(volume, "spec.azureFile.secretNamespace"),
+            str_at(volume, "spec.azureFile.secretName"),
         )
 }

@@ -1,5 +1,5 @@
-//! Roles and their bindings, with an index from each subject to its bindings. A change costs as much as the object is large,
-//! and a question as much as the user has rules.
+//! The RBAC authorizer, with bindings indexed by subject. An update is linear in the size of the object, and an
+//! authorization check is linear in the number of the user's rules.
 
 use std::collections::{BTreeMap, HashMap};
 use std::iter;
@@ -7,20 +7,22 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, User, account_name, path_fits, resource_fits, text_at};
+use super::{
+    Attributes, UserInfo, path_matches, resource_matches, service_account_username, str_at,
+};
 use crate::json::Value;
 
 /// The API group of roles and bindings.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Something that is allowed.
+/// A rule of a role.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase", default)]
 #[allow(
     missing_docs,
     reason = "the fields are those of Kubernetes' PolicyRule"
 )]
-pub struct Rule {
+pub struct PolicyRule {
     pub verbs: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub api_groups: Vec<String>,
@@ -32,77 +34,76 @@ pub struct Rule {
     pub paths: Vec<String>,
 }
 
-/// Whether a list has a word, or `*`.
-pub(super) fn has(list: &[String], word: &str) -> bool {
-    list.iter().any(|one| one == "*" || one == word)
+pub(super) fn contains_or_wildcard(list: &[String], value: &str) -> bool {
+    list.iter().any(|item| item == "*" || item == value)
 }
 
-impl Rule {
-    /// The rules of a role.
-    pub fn all_of(role: &Value) -> Vec<Self> {
-        let texts = |list: &Value| {
+impl PolicyRule {
+    /// Returns the rules of a Role or ClusterRole.
+    pub fn from_role(role: &Value) -> Vec<Self> {
+        let strings = |list: &Value| {
             let items = list.as_array().into_iter().flatten();
             items
                 .map(|item| item.as_str().unwrap_or_default().to_owned())
                 .collect()
         };
         let rules = role["rules"].as_array().into_iter().flatten();
-        let read = |rule: &Value| Self {
-            verbs: texts(&rule["verbs"]),
-            api_groups: texts(&rule["apiGroups"]),
-            resources: texts(&rule["resources"]),
-            resource_names: texts(&rule["resourceNames"]),
-            paths: texts(&rule["nonResourceURLs"]),
+        let parse = |rule: &Value| Self {
+            verbs: strings(&rule["verbs"]),
+            api_groups: strings(&rule["apiGroups"]),
+            resources: strings(&rule["resources"]),
+            resource_names: strings(&rule["resourceNames"]),
+            paths: strings(&rule["nonResourceURLs"]),
         };
-        rules.map(read).collect()
+        rules.map(parse).collect()
     }
 
-    /// Whether it allows an action.
-    pub fn allows(&self, action: &Action<'_>) -> bool {
-        if let Some(path) = action.path {
-            return has(&self.verbs, action.verb)
-                && self.paths.iter().any(|one| path_fits(one, path));
+    /// Returns whether the rule allows a request.
+    pub fn allows(&self, attrs: &Attributes<'_>) -> bool {
+        if let Some(path) = attrs.path {
+            return contains_or_wildcard(&self.verbs, attrs.verb)
+                && self.paths.iter().any(|item| path_matches(item, path));
         }
         let names = &self.resource_names;
-        has(&self.api_groups, action.group)
-            && has(&self.verbs, action.verb)
+        contains_or_wildcard(&self.api_groups, attrs.group)
+            && contains_or_wildcard(&self.verbs, attrs.verb)
             && self
                 .resources
                 .iter()
-                .any(|one| resource_fits(one, action.resource, action.subresource))
-            && (names.is_empty() || names.iter().any(|one| one == action.name))
+                .any(|item| resource_matches(item, attrs.resource, attrs.subresource))
+            && (names.is_empty() || names.iter().any(|item| item == attrs.name))
     }
 }
 
-/// Where an object is stored, and the revision of its last change.
+/// The storage key and mod revision of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Source {
-    /// Its key.
+    /// The storage key.
     pub key: Arc<str>,
-    /// Its revision.
+    /// The revision of the last modification.
     pub revision: i64,
 }
 
 /// A `Role` or a `ClusterRole`.
 #[derive(Debug)]
 pub struct Role {
-    /// Where it comes from.
+    /// The stored object.
     pub source: Source,
-    /// What it allows.
-    pub rules: Vec<Rule>,
+    /// The rules of the role.
+    pub rules: Vec<PolicyRule>,
 }
 
-/// What a binding does for one of its subjects.
+/// The index entry for one subject of a binding.
 #[derive(Debug)]
 pub struct Binding {
-    /// Where it comes from.
+    /// The stored object.
     pub source: Source,
-    /// Why it allows something, in upstream's words.
+    /// The reason that is reported when the binding allows a request, in upstream's format.
     pub reason: Arc<str>,
     role_key: Arc<str>,
 }
 
-/// Who is bound, and in which namespace.
+/// A bound user or group, and the namespace of the binding.
 #[derive(Debug)]
 struct Subject {
     is_group: bool,
@@ -110,12 +111,12 @@ struct Subject {
     namespace: String,
 }
 
-/// Bindings by the name of a subject, by namespace (empty for the cluster), and by their keys.
+/// Bindings by subject name, then namespace (empty for cluster scope), then storage key.
 type Index = HashMap<String, BTreeMap<String, BTreeMap<Arc<str>, Arc<Binding>>>>;
 
-/// All roles and bindings.
+/// An index of all roles and bindings.
 #[derive(Debug, Default)]
-pub struct Rights {
+pub struct RbacIndex {
     roles: HashMap<Arc<str>, Arc<Role>>,
     /// The subjects of each binding, to find its entries in the indexes.
     subjects: HashMap<Arc<str>, Vec<Subject>>,
@@ -123,70 +124,76 @@ pub struct Rights {
     groups: Index,
 }
 
-/// The key of the role that a binding names.
+/// Returns the storage key of the role that a binding references.
 pub fn role_key(binding: &Value, namespace: &str) -> String {
-    let name = text_at(binding, "roleRef.name");
-    match text_at(binding, "roleRef.kind") {
+    let name = str_at(binding, "roleRef.name");
+    match str_at(binding, "roleRef.kind") {
         "Role" => format!("/registry/roles/{namespace}/{name}"),
         _ => format!("/registry/clusterroles/{name}"),
     }
 }
 
-/// The error for a role that a binding names, and that does not exist.
-fn missing(role_key: &str) -> String {
-    let is_of_cluster = role_key.starts_with("/registry/clusterroles/");
-    let kind = if is_of_cluster { "clusterrole" } else { "role" };
+/// Returns the error message for a referenced role that does not exist.
+fn role_not_found(role_key: &str) -> String {
+    let is_cluster_role = role_key.starts_with("/registry/clusterroles/");
+    let kind = if is_cluster_role {
+        "clusterrole"
+    } else {
+        "role"
+    };
     let name = role_key.rsplit('/').next().unwrap_or_default();
     format!("{kind}.{GROUP} {name:?} not found")
 }
 
-impl Rights {
-    /// Adds a role or a binding, in place of the one with the same key.
+impl RbacIndex {
+    /// Inserts a role or binding, replacing the one with the same key.
     pub fn put(&mut self, source: &Source, object: &Value) {
         self.remove(&source.key);
-        let namespace = text_at(object, "metadata.namespace");
-        match text_at(object, "kind") {
+        let namespace = str_at(object, "metadata.namespace");
+        match str_at(object, "kind") {
             "ClusterRole" | "Role" => {
                 let role = Role {
                     source: source.clone(),
-                    rules: Rule::all_of(object),
+                    rules: PolicyRule::from_role(object),
                 };
                 self.roles.insert(source.key.clone(), Arc::new(role));
             }
             "ClusterRoleBinding" => self.bind(source, object, ""),
-            // Without its namespace it would count for the whole cluster.
+            // A RoleBinding without a namespace would apply cluster-wide.
             "RoleBinding" if !namespace.is_empty() => self.bind(source, object, namespace),
             _ => {}
         }
     }
 
     fn bind(&mut self, source: &Source, binding: &Value, namespace: &str) {
-        let place = |name: &str, namespace: &str| match namespace {
+        let qualify = |name: &str, namespace: &str| match namespace {
             "" => name.to_owned(),
             _ => format!("{name}/{namespace}"),
         };
-        let head = format!(
+        let prefix = format!(
             "RBAC: allowed by {} {:?} of {} {:?}",
-            text_at(binding, "kind"),
-            place(text_at(binding, "metadata.name"), namespace),
-            text_at(binding, "roleRef.kind"),
-            text_at(binding, "roleRef.name"),
+            str_at(binding, "kind"),
+            qualify(str_at(binding, "metadata.name"), namespace),
+            str_at(binding, "roleRef.kind"),
+            str_at(binding, "roleRef.name"),
         );
         let role_key: Arc<str> = role_key(binding, namespace).into();
         let mut subjects = Vec::new();
         for subject in binding["subjects"].as_array().into_iter().flatten() {
-            let (kind, name) = (text_at(subject, "kind"), text_at(subject, "name"));
-            let home = Some(text_at(subject, "namespace")).filter(|home| !home.is_empty());
-            let (name, shown) = match (kind, home.unwrap_or(namespace)) {
+            let (kind, name) = (str_at(subject, "kind"), str_at(subject, "name"));
+            let subject_namespace = Some(str_at(subject, "namespace"))
+                .filter(|subject_namespace| !subject_namespace.is_empty());
+            let (name, display_name) = match (kind, subject_namespace.unwrap_or(namespace)) {
                 ("User" | "Group", _) => (name.to_owned(), name.to_owned()),
-                ("ServiceAccount", home) if !home.is_empty() => {
-                    (account_name(home, name), place(name, home))
-                }
+                ("ServiceAccount", subject_namespace) if !subject_namespace.is_empty() => (
+                    service_account_username(subject_namespace, name),
+                    qualify(name, subject_namespace),
+                ),
                 _ => continue,
             };
             let entry = Binding {
                 source: source.clone(),
-                reason: format!("{head:.600} to {kind} {shown:?}").into(),
+                reason: format!("{prefix:.600} to {kind} {display_name:?}").into(),
                 role_key: role_key.clone(),
             };
             let is_group = kind == "Group";
@@ -219,23 +226,23 @@ impl Rights {
             } else {
                 &mut self.users
             };
-            let Some(places) = index.get_mut(&subject.name) else {
+            let Some(scopes) = index.get_mut(&subject.name) else {
                 continue;
             };
-            if let Some(bindings) = places.get_mut(&subject.namespace) {
+            if let Some(bindings) = scopes.get_mut(&subject.namespace) {
                 bindings.remove(key);
                 if bindings.is_empty() {
-                    places.remove(&subject.namespace);
+                    scopes.remove(&subject.namespace);
                 }
             }
-            if places.is_empty() {
+            if scopes.is_empty() {
                 index.remove(&subject.name);
             }
         }
     }
 
-    /// Removes all roles and bindings whose keys have a prefix.
-    pub fn remove_all(&mut self, prefix: &str) {
+    /// Removes all roles and bindings whose keys start with `prefix`.
+    pub fn remove_prefix(&mut self, prefix: &str) {
         let keys = self.roles.keys().chain(self.subjects.keys());
         let keys: Vec<_> = keys
             .filter(|key| key.starts_with(prefix))
@@ -244,15 +251,15 @@ impl Rights {
         keys.iter().for_each(|key| self.remove(key));
     }
 
-    /// The role with a key.
+    /// Returns the role stored at `key`.
     pub fn role(&self, key: &str) -> Option<&Arc<Role>> {
         self.roles.get(key)
     }
 
-    /// The bindings of a user that count in a namespace. Those of the cluster come first.
+    /// Returns the user's bindings that apply in a namespace, ClusterRoleBindings first.
     fn bindings<'a>(
         &'a self,
-        user: &'a User,
+        user: &'a UserInfo,
         namespace: &'a str,
     ) -> impl Iterator<Item = &'a Arc<Binding>> {
         let groups = user
@@ -265,32 +272,32 @@ impl Rights {
             .into_iter()
             .chain(groups)
             .collect();
-        let places =
+        let scopes =
             iter::once("").chain(Some(namespace).filter(|namespace| !namespace.is_empty()));
         let mut found = Vec::with_capacity(4);
-        for place in places {
-            found.extend(subjects.iter().filter_map(|places| places.get(place)));
+        for scope in scopes {
+            found.extend(subjects.iter().filter_map(|scopes| scopes.get(scope)));
         }
         found.into_iter().flat_map(BTreeMap::values)
     }
 
-    /// A binding and its role that allow an action.
-    pub fn allow<'a>(
+    /// Returns a binding and its role that allow the request, if there is one.
+    pub fn authorize<'a>(
         &'a self,
-        user: &'a User,
-        action: &Action<'a>,
+        user: &'a UserInfo,
+        attrs: &Attributes<'a>,
     ) -> Option<(&'a Binding, &'a Role)> {
-        self.bindings(user, action.namespace).find_map(|binding| {
+        self.bindings(user, attrs.namespace).find_map(|binding| {
             let role = self.roles.get(&binding.role_key)?;
             role.rules
                 .iter()
-                .any(|rule| rule.allows(action))
+                .any(|rule| rule.allows(attrs))
                 .then_some((&**binding, &**role))
         })
     }
 
-    /// All bindings of a user that count in a namespace, each with its role.
-    pub fn of(&self, user: &User, namespace: &str) -> Vec<(Arc<Binding>, Arc<Role>)> {
+    /// Returns all of the user's bindings that apply in a namespace, each with its role.
+    pub fn bindings_for(&self, user: &UserInfo, namespace: &str) -> Vec<(Arc<Binding>, Arc<Role>)> {
         let mut seen = std::collections::HashSet::new();
         let bindings = self
             .bindings(user, namespace)
@@ -302,15 +309,15 @@ impl Rights {
             .collect()
     }
 
-    /// Names the roles that a user is bound to, and that do not exist. Empty if there are none.
-    pub fn faults(&self, user: &User, namespace: &str) -> String {
-        const MOST: usize = 20;
-        let lost = self
+    /// Returns a message that lists the nonexistent roles that a user is bound to, or an empty string.
+    pub fn missing_roles_message(&self, user: &UserInfo, namespace: &str) -> String {
+        const MAX_REPORTED: usize = 20;
+        let dangling = self
             .bindings(user, namespace)
             .filter(|binding| !self.roles.contains_key(&binding.role_key));
-        let mut lines: Vec<String> = lost
-            .take(MOST)
-            .map(|binding| missing(&binding.role_key))
+        let mut lines: Vec<String> = dangling
+            .take(MAX_REPORTED)
+            .map(|binding| role_not_found(&binding.role_key))
             .collect();
         lines.sort();
         lines.dedup();
@@ -326,8 +333,8 @@ mod tests {
     use super::*;
     use crate::json::json;
 
-    fn put(rights: &mut Rights, key: &str, object: &Value) {
-        rights.put(
+    fn put(index: &mut RbacIndex, key: &str, object: &Value) {
+        index.put(
             &Source {
                 key: format!("/registry/{key}").into(),
                 revision: 1,
@@ -337,11 +344,11 @@ mod tests {
     }
 
     #[test]
-    fn a_binding_counts_for_its_subjects_in_its_namespace_until_it_is_removed() {
-        let mut rights = Rights::default();
+    fn binding_applies_to_its_subjects_in_its_namespace_until_removed() {
+        let mut index = RbacIndex::default();
         let rule = json!({ "verbs": ["get"], "apiGroups": [""], "resources": ["pods"] });
         put(
-            &mut rights,
+            &mut index,
             "clusterroles/r",
             &json!({ "kind": "ClusterRole", "rules": [rule] }),
         );
@@ -351,51 +358,54 @@ mod tests {
                 "roleRef": { "kind": "ClusterRole", "name": "r" }, "subjects": [subject, subject],
             })
         };
-        let may = |rights: &Rights, user: &User, namespace| {
-            let action = Action {
+        let authorize = |index: &RbacIndex, user: &UserInfo, namespace| {
+            let attrs = Attributes {
                 verb: "get",
                 resource: "pods",
                 namespace,
-                ..Action::default()
+                ..Attributes::default()
             };
-            rights
-                .allow(user, &action)
+            index
+                .authorize(user, &attrs)
                 .map(|(binding, _)| binding.reason.to_string())
         };
         put(
-            &mut rights,
+            &mut index,
             "rolebindings/a/b",
             &binding(json!({ "kind": "ServiceAccount", "name": "s" })),
         );
-        let account = User::of_account("a", "s");
+        let account = UserInfo::for_service_account("a", "s");
         let reason =
             r#"RBAC: allowed by RoleBinding "b/a" of ClusterRole "r" to ServiceAccount "s/a""#;
-        assert_eq!(may(&rights, &account, "a").as_deref(), Some(reason));
+        assert_eq!(authorize(&index, &account, "a").as_deref(), Some(reason));
         assert_eq!(
-            may(&rights, &account, "b").or(may(&rights, &account, "")),
+            authorize(&index, &account, "b").or(authorize(&index, &account, "")),
             None
         );
-        assert_eq!(may(&rights, &User::of_account("b", "s"), "a"), None);
+        assert_eq!(
+            authorize(&index, &UserInfo::for_service_account("b", "s"), "a"),
+            None
+        );
 
         put(
-            &mut rights,
+            &mut index,
             "rolebindings/a/b",
             &binding(json!({ "kind": "Group", "name": "g" })),
         );
         assert_eq!(
-            may(&rights, &account, "a").or(may(&rights, &User::new("g", &[]), "a")),
+            authorize(&index, &account, "a").or(authorize(&index, &UserInfo::new("g", &[]), "a")),
             None
         );
-        let member = User::new("u", &["g"]);
-        assert!(may(&rights, &member, "a").is_some());
+        let member = UserInfo::new("u", &["g"]);
+        assert!(authorize(&index, &member, "a").is_some());
 
-        rights.remove_all("/registry/clusterrole");
-        assert_eq!(may(&rights, &member, "a"), None);
+        index.remove_prefix("/registry/clusterrole");
+        assert_eq!(authorize(&index, &member, "a"), None);
         assert_eq!(
-            rights.faults(&member, "a"),
+            index.missing_roles_message(&member, "a"),
             r#"clusterrole.rbac.authorization.k8s.io "r" not found"#
         );
-        rights.remove("/registry/rolebindings/a/b");
-        assert!(rights.users.is_empty() && rights.groups.is_empty() && rights.subjects.is_empty());
+        index.remove("/registry/rolebindings/a/b");
+        assert!(index.users.is_empty() && index.groups.is_empty() && index.subjects.is_empty());
     }
 }

@@ -1,16 +1,16 @@
-//! The tree of an expression, and errors that point into its text.
+//! The abstract syntax tree, and compile errors with source locations.
 
 use super::library::Function;
 use super::types::Type;
 
-/// The name of the variable in which a macro collects its result.
-pub(super) const RESULT: &str = "@result";
+/// The name of the accumulator variable of a comprehension.
+pub(super) const ACCUMULATOR: &str = "@result";
 
-/// No more errors of one expression are told once they have this many bytes.
-const MOST_TOLD: usize = 64 * 1024;
+/// Further errors of an expression are omitted once the report exceeds this size.
+const MAX_REPORT_BYTES: usize = 64 * 1024;
 
-/// Longer lines are not shown in errors.
-const LONGEST_LINE: usize = 16 * 1024;
+/// Longer source lines are not quoted in errors.
+const MAX_SNIPPET_BYTES: usize = 16 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Literal {
@@ -19,47 +19,47 @@ pub(super) enum Literal {
     Int(i64),
     Uint(u64),
     Double(f64),
-    Text(String),
+    Str(String),
     Bytes(Vec<u8>),
 }
 
 #[derive(Clone)]
 pub(super) struct Expr {
-    /// The byte of the text that errors point to.
-    pub(super) at: usize,
+    /// The byte offset in the source that errors point to.
+    pub(super) offset: usize,
     pub(super) node: Node,
-    pub(super) parts: Vec<Expr>,
-    /// Its type, once it is checked.
-    pub(super) of: Type,
-    /// How deep it is, and how many nodes it has.
+    pub(super) children: Vec<Expr>,
+    /// The type, set by the checker.
+    pub(super) ty: Type,
+    /// The depth and the node count of this subtree.
     pub(super) depth: usize,
     pub(super) nodes: usize,
 }
 
-/// What an expression is. The comments name its parts.
+/// The kind of an expression. Each variant documents its children.
 #[derive(Clone)]
 pub(super) enum Node {
     Literal(Literal),
-    /// The checker makes a variable or a type of it.
+    /// An identifier. The checker resolves it to a variable or a type.
     Name(String),
-    /// By its place among all that can be seen, the outermost first.
+    /// An index into the variables in scope, outermost first.
     Variable(usize),
     TypeName(&'static str),
-    /// The object.
+    /// Children: the operand.
     Select(String, Selection),
-    /// The target if there is one, and the arguments. The checker finds the functions that may be meant.
+    /// Children: the target, if any, then the arguments. The checker fills in the candidate overloads.
     Call {
         name: String,
         has_target: bool,
-        meant: Vec<&'static Function>,
+        candidates: Vec<&'static Function>,
     },
-    /// The items. For each, whether it has a `?`.
+    /// Children: the elements. Each flag is set if the element is optional (`?`).
     List(Vec<bool>),
-    /// Keys and values in turn. For each entry, whether it has a `?`.
+    /// Children: alternating keys and values. Each flag is set if the entry is optional (`?`).
     Map(Vec<bool>),
-    /// A loop with one or two variables: range, first result, condition, step, last result.
-    Fold(Vec<String>),
-    /// A value, and an expression in which it has this name.
+    /// Has one or two iteration variables. Children: range, accumulator initializer, condition, step, result.
+    Comprehension(Vec<String>),
+    /// Children: a value, and the expression in which it is bound to this name.
     Bind(String),
 }
 
@@ -73,28 +73,28 @@ pub(super) enum Selection {
 }
 
 impl Expr {
-    pub(super) fn new(at: usize, node: Node, parts: Vec<Self>) -> Self {
-        let depth = 1 + parts.iter().map(|part| part.depth).max().unwrap_or(0);
-        let nodes = 1 + parts.iter().map(|part| part.nodes).sum::<usize>();
+    pub(super) fn new(offset: usize, node: Node, children: Vec<Self>) -> Self {
+        let depth = 1 + children.iter().map(|child| child.depth).max().unwrap_or(0);
+        let nodes = 1 + children.iter().map(|child| child.nodes).sum::<usize>();
         Self {
-            at,
+            offset,
             node,
-            parts,
-            of: Type::Dyn,
+            children,
+            ty: Type::Dyn,
             depth,
             nodes,
         }
     }
 
-    pub(super) fn call(at: usize, name: &str, has_target: bool, parts: Vec<Self>) -> Self {
+    pub(super) fn call(offset: usize, name: &str, has_target: bool, children: Vec<Self>) -> Self {
         Self::new(
-            at,
+            offset,
             Node::Call {
                 name: name.to_owned(),
                 has_target,
-                meant: Vec::new(),
+                candidates: Vec::new(),
             },
-            parts,
+            children,
         )
     }
 
@@ -106,16 +106,16 @@ impl Expr {
         }
     }
 
-    /// The text, if it is a literal one.
-    pub(super) fn text(&self) -> Option<&str> {
-        if let Literal::Text(text) = self.literal()? {
+    /// Returns the value of a string literal.
+    pub(super) fn as_str(&self) -> Option<&str> {
+        if let Literal::Str(text) = self.literal()? {
             Some(text)
         } else {
             None
         }
     }
 
-    /// The name of the function; empty if it is not a call.
+    /// Returns the function name of a call, and an empty string for other nodes.
     pub(super) fn function(&self) -> &str {
         if let Node::Call { name, .. } = &self.node {
             name
@@ -124,33 +124,34 @@ impl Expr {
         }
     }
 
-    /// `a.b.c`, if it is that. No type or function has a longer name.
-    pub(super) fn dotted(&self) -> Option<String> {
+    /// Returns the qualified name (`a.b.c`) that this expression spells, if any. No type or function name has more
+    /// segments.
+    pub(super) fn qualified_name(&self) -> Option<String> {
         match &self.node {
             Node::Name(name) => Some(name.trim_start_matches('.').to_owned()),
             Node::Select(field, Selection::Plain) if self.depth <= 3 => {
-                Some(format!("{}.{field}", self.parts[0].dotted()?))
+                Some(format!("{}.{field}", self.children[0].qualified_name()?))
             }
             _ => None,
         }
     }
 }
 
-/// An error at a byte of the text.
+/// An error message with its byte offset in the source.
 #[derive(PartialEq, Eq)]
 pub(super) struct Issue(pub(super) usize, pub(super) String);
 
-/// Errors as cel-go writes them: each with its line, and a mark below the place.
-pub(super) fn report(text: &str, mut issues: Vec<Issue>) -> String {
+/// Formats errors like cel-go: each with its source line and a caret under the offending position.
+pub(super) fn format_issues(source: &str, mut issues: Vec<Issue>) -> String {
     issues.truncate(100);
     issues.sort_by_key(|issue| issue.0);
     issues.dedup();
     let mut out = String::new();
-    for Issue(at, message) in issues {
-        if out.len() > MOST_TOLD {
+    for Issue(offset, message) in issues {
+        if out.len() > MAX_REPORT_BYTES {
             break;
         }
-        let (before, after) = text.split_at_checked(at).unwrap_or((text, ""));
+        let (before, after) = source.split_at_checked(offset).unwrap_or((source, ""));
         let left = before.rsplit('\n').next().unwrap_or_default();
         let right = after.split('\n').next().unwrap_or_default();
         out += &format!(
@@ -158,17 +159,17 @@ pub(super) fn report(text: &str, mut issues: Vec<Issue>) -> String {
             before.split('\n').count(),
             left.chars().count() + 1
         );
-        if left.len() + right.len() <= LONGEST_LINE {
+        if left.len() + right.len() <= MAX_SNIPPET_BYTES {
             let dots: String = left
                 .chars()
-                .map(|one| if one.is_ascii() { '.' } else { '．' })
+                .map(|c| if c.is_ascii() { '.' } else { '．' })
                 .collect();
-            let mark = if right.chars().next().is_none_or(|one| one.is_ascii()) {
+            let caret = if right.chars().next().is_none_or(|c| c.is_ascii()) {
                 '^'
             } else {
                 '＾'
             };
-            out += &format!("\n | {left}{right}\n | {dots}{mark}").replace('\t', " ");
+            out += &format!("\n | {left}{right}\n | {dots}{caret}").replace('\t', " ");
         }
     }
     out.trim_start().to_owned()

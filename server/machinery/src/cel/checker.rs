@@ -1,11 +1,11 @@
-//! Gives each part of an expression its type, and finds what its names mean. Errors are in cel-go's words.
+//! The type checker: resolves identifiers and assigns a type to each node. Error messages match cel-go's.
 
-use super::ast::{Expr, Issue, Literal, Node, RESULT, Selection};
-use super::decl_type::unescaped;
-use super::types::{Solver, Type, listed};
+use super::ast::{ACCUMULATOR, Expr, Issue, Literal, Node, Selection};
+use super::decl_type::unescape_field;
+use super::types::{Substitutions, Type, join_types};
 use super::{Variable, library};
 
-/// Names that stand for types, each with its type as the library writes it.
+/// Identifiers that denote types, each with its type in the library's signature notation.
 const TYPE_NAMES: [(&str, &str); 15] = [
     ("bool", "bool"),
     ("int", "int"),
@@ -24,20 +24,20 @@ const TYPE_NAMES: [(&str, &str); 15] = [
     ("net.CIDR", "net.CIDR"),
 ];
 
-/// Checks a tree. Returns for each variable whether it is used.
+/// Type-checks an expression. Returns, for each variable, whether it is referenced.
 pub(super) fn check(
-    tree: &mut Expr,
+    expr: &mut Expr,
     variables: &[Variable<'_>],
     is_stored: bool,
 ) -> Result<Vec<bool>, Vec<Issue>> {
     let scope = variables.iter().map(|variable| {
-        let of = variable.declared.to_type();
+        let ty = variable.decl_type.to_type();
         (
             variable.name.to_owned(),
             if variable.is_optional {
-                Type::optional(of)
+                Type::optional(ty)
             } else {
-                of
+                ty
             },
         )
     });
@@ -47,9 +47,9 @@ pub(super) fn check(
         is_stored,
         ..Checker::default()
     };
-    checker.visit(tree);
-    checker.finish(tree);
-    if checker.solver.has_given_up {
+    checker.visit(expr);
+    checker.finish(expr);
+    if checker.substitutions.limit_exceeded {
         return Err(vec![Issue(
             0,
             "the types of this expression are too complex".to_owned(),
@@ -62,9 +62,9 @@ pub(super) fn check(
     }
 }
 
-pub(super) fn mismatch(at: usize, expected: &Type, found: &Type) -> Issue {
+pub(super) fn mismatch(offset: usize, expected: &Type, found: &Type) -> Issue {
     Issue(
-        at,
+        offset,
         format!("expected type '{expected}' but found '{found}'"),
     )
 }
@@ -74,105 +74,114 @@ struct Checker {
     scope: Vec<(String, Type)>,
     used: Vec<bool>,
     is_stored: bool,
-    solver: Solver,
+    substitutions: Substitutions,
     issues: Vec<Issue>,
 }
 
 impl Checker {
-    fn refuse(&mut self, at: usize, why: String) -> Type {
-        self.issues.push(Issue(at, why));
+    fn error(&mut self, offset: usize, message: String) -> Type {
+        self.issues.push(Issue(offset, message));
         Type::Error
     }
 
-    fn undeclared(&mut self, at: usize, name: &str) -> Type {
-        self.refuse(
-            at,
+    fn undeclared(&mut self, offset: usize, name: &str) -> Type {
+        self.error(
+            offset,
             format!("undeclared reference to '{name}' (in container '')"),
         )
     }
 
-    fn finish(&mut self, tree: &mut Expr) {
-        tree.of = self.solver.resolved(&tree.of, true);
-        tree.parts.iter_mut().for_each(|part| self.finish(part));
+    fn finish(&mut self, expr: &mut Expr) {
+        expr.ty = self.substitutions.resolved(&expr.ty, true);
+        expr.children
+            .iter_mut()
+            .for_each(|child| self.finish(child));
     }
 
-    /// Checks an expression, and returns all that is known of its type.
-    fn visit(&mut self, tree: &mut Expr) -> Type {
-        tree.of = self
-            .resolve_name(tree)
-            .unwrap_or_else(|| self.type_of(tree));
-        self.solver.resolved(&tree.of, false)
+    /// Checks an expression and returns its type with the current substitutions applied.
+    fn visit(&mut self, expr: &mut Expr) -> Type {
+        expr.ty = self
+            .resolve_name(expr)
+            .unwrap_or_else(|| self.type_of(expr));
+        self.substitutions.resolved(&expr.ty, false)
     }
 
-    /// Makes a variable or a type of a name.
-    fn resolve_name(&mut self, tree: &mut Expr) -> Option<Type> {
-        let name = tree.dotted()?;
-        // A dot in front passes over the variables of macros.
-        let is_global = matches!(&tree.node, Node::Name(name) if name.starts_with('.'));
+    /// Resolves an identifier to a variable or a type.
+    fn resolve_name(&mut self, expr: &mut Expr) -> Option<Type> {
+        let name = expr.qualified_name()?;
+        // A leading dot skips the iteration variables of macros.
+        let is_global = matches!(&expr.node, Node::Name(name) if name.starts_with('.'));
         let scope = if is_global {
             &self.scope[..self.used.len()]
         } else {
             &self.scope
         };
-        if let Some(place) = scope.iter().rposition(|(known, _)| *known == name) {
-            tree.node = Node::Variable(place);
-            if let Some(is_used) = self.used.get_mut(place) {
+        if let Some(slot) = scope.iter().rposition(|(candidate, _)| *candidate == name) {
+            expr.node = Node::Variable(slot);
+            if let Some(is_used) = self.used.get_mut(slot) {
                 *is_used = true;
             }
-            return Some(scope[place].1.clone());
+            return Some(scope[slot].1.clone());
         }
-        let (name, written) = TYPE_NAMES.iter().find(|(known, _)| *known == name)?;
-        (tree.node, tree.parts) = (Node::TypeName(name), Vec::new());
-        Some(Type::Of(
+        let (name, signature) = TYPE_NAMES
+            .iter()
+            .find(|(candidate, _)| *candidate == name)?;
+        (expr.node, expr.children) = (Node::TypeName(name), Vec::new());
+        Some(Type::Parameterized(
             "type",
-            [library::read_type(&mut &**written, "")].into(),
+            [library::parse_type(&mut &**signature, "")].into(),
         ))
     }
 
-    fn type_of(&mut self, tree: &mut Expr) -> Type {
-        let (at, parts) = (tree.at, &mut tree.parts);
-        match &mut tree.node {
-            Node::Literal(literal) => Type::Plain(match literal {
+    fn type_of(&mut self, expr: &mut Expr) -> Type {
+        let (offset, children) = (expr.offset, &mut expr.children);
+        match &mut expr.node {
+            Node::Literal(literal) => Type::Primitive(match literal {
                 Literal::Null => "null",
                 Literal::Bool(_) => "bool",
                 Literal::Int(_) => "int",
                 Literal::Uint(_) => "uint",
                 Literal::Double(_) => "double",
-                Literal::Text(_) => "string",
+                Literal::Str(_) => "string",
                 Literal::Bytes(_) => "bytes",
             }),
-            Node::Name(name) => self.undeclared(at, name),
-            Node::Variable(_) | Node::TypeName(_) => tree.of.clone(),
-            Node::Select(field, selection) => self.select(at, &mut parts[0], field, *selection),
+            Node::Name(name) => self.undeclared(offset, name),
+            Node::Variable(_) | Node::TypeName(_) => expr.ty.clone(),
+            Node::Select(field, selection) => {
+                self.select(offset, &mut children[0], field, *selection)
+            }
             Node::Call {
                 name,
                 has_target,
-                meant,
+                candidates,
             } => {
-                // `sets.contains(a, b)` is one name, and no method.
-                let prefix = parts.first().filter(|_| *has_target).and_then(Expr::dotted);
-                if let Some(whole) = prefix
+                // `sets.contains(a, b)` calls a namespaced function, not a method.
+                let prefix = children
+                    .first()
+                    .filter(|_| *has_target)
+                    .and_then(Expr::qualified_name);
+                if let Some(qualified) = prefix
                     .map(|prefix| format!("{prefix}.{name}"))
-                    .filter(|whole| !library::named(whole).is_empty())
+                    .filter(|qualified| !library::named(qualified).is_empty())
                 {
-                    (*name, *has_target) = (whole, false);
-                    parts.remove(0);
+                    (*name, *has_target) = (qualified, false);
+                    children.remove(0);
                 }
-                let (target, arguments) = parts.split_at_mut(usize::from(*has_target));
-                for part in arguments.iter_mut().chain(target) {
-                    self.visit(part);
+                let (target, arguments) = children.split_at_mut(usize::from(*has_target));
+                for child in arguments.iter_mut().chain(target) {
+                    self.visit(child);
                 }
-                self.call(at, name, *has_target, parts, meant)
+                self.call(offset, name, *has_target, children, candidates)
             }
             Node::List(optional) => {
-                Type::list(self.common(parts.iter_mut().zip(optional.iter().copied())))
+                Type::list(self.common_type(children.iter_mut().zip(optional.iter().copied())))
             }
             Node::Map(optional) => {
-                let keys = self.common(parts.iter_mut().step_by(2).map(|key| (key, false)));
+                let keys = self.common_type(children.iter_mut().step_by(2).map(|key| (key, false)));
                 Type::map(
                     keys,
-                    self.common(
-                        parts
+                    self.common_type(
+                        children
                             .iter_mut()
                             .skip(1)
                             .step_by(2)
@@ -180,35 +189,41 @@ impl Checker {
                     ),
                 )
             }
-            Node::Fold(names) => self.fold(names, parts),
+            Node::Comprehension(names) => self.comprehension(names, children),
             Node::Bind(name) => {
-                let of = self.visit(&mut parts[0]);
-                self.scope.push((name.clone(), of));
-                let result = self.visit(&mut parts[1]);
+                let ty = self.visit(&mut children[0]);
+                self.scope.push((name.clone(), ty));
+                let result = self.visit(&mut children[1]);
                 self.scope.pop();
                 result
             }
         }
     }
 
-    fn select(&mut self, at: usize, object: &mut Expr, field: &str, selection: Selection) -> Type {
+    fn select(
+        &mut self,
+        offset: usize,
+        object: &mut Expr,
+        field: &str,
+        selection: Selection,
+    ) -> Type {
         let outer = self.visit(object);
-        let found = match outer.inside_optional().unwrap_or(&outer) {
-            Type::Of("map", parameters) => parameters[1].clone(),
-            Type::Object(declared) => match declared
-                .field(&unescaped(field))
+        let found = match outer.optional_inner().unwrap_or(&outer) {
+            Type::Parameterized("map", parameters) => parameters[1].clone(),
+            Type::Object(decl_type) => match decl_type
+                .field(&unescape_field(field))
                 .filter(|_| !field.contains(['.', '-', '/', ' ']))
             {
                 Some(found) => found.to_type(),
-                None => self.refuse(at, format!("undefined field '{field}'")),
+                None => self.error(offset, format!("undefined field '{field}'")),
             },
-            open @ (Type::Unknown(_) | Type::Dyn | Type::Error) => {
-                self.solver.fits(&Type::Dyn, open);
+            unresolved @ (Type::Var(_) | Type::Dyn | Type::Error) => {
+                self.substitutions.is_assignable(&Type::Dyn, unresolved);
                 Type::Dyn
             }
             other => {
-                self.refuse(
-                    at,
+                self.error(
+                    offset,
                     format!("type '{other}' does not support field selection"),
                 );
                 Type::Dyn
@@ -216,129 +231,139 @@ impl Checker {
         };
         match selection {
             Selection::Test => Type::BOOL,
-            Selection::Plain if outer.inside_optional().is_none() => found,
+            Selection::Plain if outer.optional_inner().is_none() => found,
             _ => Type::optional(found),
         }
     }
 
     fn call(
         &mut self,
-        at: usize,
+        offset: usize,
         name: &str,
         has_target: bool,
-        parts: &[Expr],
-        meant: &mut Vec<&'static library::Function>,
+        children: &[Expr],
+        candidates: &mut Vec<&'static library::Function>,
     ) -> Type {
         if matches!(name, "_&&_" | "_||_") {
-            let wrong = parts
+            let mismatches = children
                 .iter()
-                .filter(|part| !self.expect(part, &Type::BOOL))
+                .filter(|child| !self.expect(child, &Type::BOOL))
                 .count();
-            return if wrong == 0 { Type::BOOL } else { Type::Error };
+            return if mismatches == 0 {
+                Type::BOOL
+            } else {
+                Type::Error
+            };
         }
         let overloads = library::named(name);
-        if overloads.is_empty() || !self.is_stored && library::NEWEST.contains(&name) {
-            return self.undeclared(at, name);
+        if overloads.is_empty() || !self.is_stored && library::STORED_ONLY_FUNCTIONS.contains(&name)
+        {
+            return self.undeclared(offset, name);
         }
-        let given: Vec<Type> = parts.iter().map(|part| part.of.clone()).collect();
+        let actual: Vec<Type> = children.iter().map(|child| child.ty.clone()).collect();
         let mut result: Option<Type> = None;
         for overload in overloads
             .iter()
-            .filter(|one| one.has_target == has_target && one.parameters.len() == given.len())
+            .filter(|item| item.has_target == has_target && item.parameters.len() == actual.len())
         {
-            let first = self.solver.fresh(overload.unknowns);
-            let wanted: Vec<Type> = overload
+            let first_var = self.substitutions.fresh(overload.type_params);
+            let expected: Vec<Type> = overload
                 .parameters
                 .iter()
-                .map(|one| one.shifted(first))
+                .map(|item| item.shift_vars(first_var))
                 .collect();
-            if self.solver.all_fit(&given, &wanted) {
-                meant.push(overload.function);
-                let own = self.solver.resolved(&overload.result.shifted(first), false);
-                result = Some(if result.is_none_or(|other| other == own) {
-                    own
+            if self.substitutions.all_assignable(&actual, &expected) {
+                candidates.push(overload.function);
+                let current = self
+                    .substitutions
+                    .resolved(&overload.result.shift_vars(first_var), false);
+                result = Some(if result.is_none_or(|other| other == current) {
+                    current
                 } else {
                     Type::Dyn
                 });
             }
         }
         result.unwrap_or_else(|| {
-            let given: Vec<Type> = given
+            let actual: Vec<Type> = actual
                 .iter()
-                .map(|one| self.solver.resolved(one, true))
+                .map(|item| self.substitutions.resolved(item, true))
                 .collect();
-            let (target, arguments) = given.split_at(usize::from(has_target));
+            let (target, arguments) = actual.split_at(usize::from(has_target));
             let dot = if has_target { "." } else { "" };
-            self.refuse(
-                at,
+            self.error(
+                offset,
                 format!(
                     "found no matching overload for '{name}' applied to '{}{dot}({})'",
-                    listed(target),
-                    listed(arguments)
+                    join_types(target),
+                    join_types(arguments)
                 ),
             )
         })
     }
 
-    fn expect(&mut self, tree: &Expr, wanted: &Type) -> bool {
-        let fits = self.solver.fits(wanted, &tree.of);
-        if !fits {
-            self.issues.push(mismatch(tree.at, wanted, &tree.of));
+    fn expect(&mut self, expr: &Expr, expected: &Type) -> bool {
+        let is_assignable = self.substitutions.is_assignable(expected, &expr.ty);
+        if !is_assignable {
+            self.issues.push(mismatch(expr.offset, expected, &expr.ty));
         }
-        fits
+        is_assignable
     }
 
-    /// The type of the items, keys or values of a literal. Each comes with whether it has a `?`.
-    fn common<'e>(&mut self, parts: impl Iterator<Item = (&'e mut Expr, bool)>) -> Type {
-        let mut common: Option<Type> = None;
-        for (part, is_optional) in parts {
-            self.visit(part);
-            let inside = part.of.inside_optional().filter(|_| is_optional);
-            if is_optional && inside.is_none() && part.of != Type::Dyn {
+    /// Returns the common type of a literal's elements, keys or values. Each is paired with its optional (`?`) flag.
+    fn common_type<'e>(&mut self, children: impl Iterator<Item = (&'e mut Expr, bool)>) -> Type {
+        let mut common_type: Option<Type> = None;
+        for (child, is_optional) in children {
+            self.visit(child);
+            let inside = child.ty.optional_inner().filter(|_| is_optional);
+            if is_optional && inside.is_none() && child.ty != Type::Dyn {
                 self.issues.push(mismatch(
-                    part.at,
-                    &Type::optional(part.of.clone()),
-                    &part.of,
+                    child.offset,
+                    &Type::optional(child.ty.clone()),
+                    &child.ty,
                 ));
             }
-            let own = inside.unwrap_or(&part.of);
-            common = Some(match common {
-                None => own.clone(),
-                Some(before) if self.solver.fits(&before, own) => before.wider(own),
+            let current = inside.unwrap_or(&child.ty);
+            common_type = Some(match common_type {
+                None => current.clone(),
+                Some(before) if self.substitutions.is_assignable(&before, current) => {
+                    before.most_general(current)
+                }
                 Some(_) => Type::Dyn,
             });
         }
-        common.unwrap_or_else(|| Type::Unknown(self.solver.fresh(1)))
+        common_type.unwrap_or_else(|| Type::Var(self.substitutions.fresh(1)))
     }
 
-    fn fold(&mut self, names: &[String], parts: &mut [Expr]) -> Type {
-        let [range, first, condition, step, last] = parts else {
+    fn comprehension(&mut self, names: &[String], children: &mut [Expr]) -> Type {
+        let [range, init, condition, step, last] = children else {
             return Type::Error;
         };
-        let of_range = self.visit(range);
-        let of_result = self.visit(first);
-        let types = match (&of_range, of_range.parts()) {
+        let range_type = self.visit(range);
+        let result_type = self.visit(init);
+        let types = match (&range_type, range_type.decompose()) {
             (_, ("list", [item])) if names.len() == 2 => vec![Type::INT, item.clone()],
             (_, ("list" | "map", parameters)) => parameters.to_vec(),
-            (Type::Dyn | Type::Error | Type::Unknown(_), _) => {
-                self.solver.fits(&Type::Dyn, &of_range);
+            (Type::Dyn | Type::Error | Type::Var(_), _) => {
+                self.substitutions.is_assignable(&Type::Dyn, &range_type);
                 vec![Type::Dyn; 2]
             }
             _ => {
-                let why = format!(
-                    "expression of type '{of_range}' cannot be range of a comprehension (must be list, map, or dynamic)"
+                let message = format!(
+                    "expression of type '{range_type}' cannot be range of a comprehension (must be list, map, or dynamic)"
                 );
-                vec![self.refuse(range.at, why); 2]
+                vec![self.error(range.offset, message); 2]
             }
         };
-        let outside = self.scope.len();
-        self.scope.push((RESULT.to_owned(), of_result.clone()));
+        let outer_len = self.scope.len();
+        self.scope
+            .push((ACCUMULATOR.to_owned(), result_type.clone()));
         self.scope.extend(names.iter().cloned().zip(types));
         self.visit(condition);
         self.visit(step);
-        self.expect(step, &of_result);
+        self.expect(step, &result_type);
         let result = self.visit(last);
-        self.scope.truncate(outside);
+        self.scope.truncate(outer_len);
         result
     }
 }

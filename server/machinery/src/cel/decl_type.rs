@@ -1,4 +1,4 @@
-//! What an expression sees of a schema: types, and how large values can be.
+//! CEL declarations derived from a schema: types and size bounds.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -6,100 +6,105 @@ use std::sync::Arc;
 
 use super::parser::RESERVED;
 use super::types::Type;
-use crate::apiextensions;
 use crate::json::{Value, json};
-use crate::scheme::schema::ListKind;
+use crate::scheme::schema::{ListType, structural};
 
-/// Estimates assume a request of this size.
-const REQUEST: u64 = 3 * 1024 * 1024;
+/// The request size that cost estimates assume.
+const MAX_REQUEST_BYTES: u64 = 3 * 1024 * 1024;
 
-/// What values at a place of a schema are like.
-pub struct Declared {
+/// The CEL type and size bounds of a schema node.
+pub struct DeclType {
     pub(super) shape: Shape,
-    /// The most bytes, items or entries.
-    pub(super) most: u64,
-    /// The fewest bytes of such a value in JSON.
-    least_bytes: u64,
+    /// The maximum number of bytes, elements or entries.
+    pub(super) max: u64,
+    /// The minimum size of such a value in JSON.
+    min_serialized_size: u64,
 }
 
 pub(super) enum Shape {
     Any,
-    /// By the name of its type.
-    Plain(&'static str),
-    List(Arc<Declared>, ListKind),
-    Map(Arc<Declared>),
-    Object(BTreeMap<String, Arc<Declared>>),
+    /// A type without parameters, by name.
+    Primitive(&'static str),
+    List(Arc<DeclType>, ListType),
+    Map(Arc<DeclType>),
+    Object(BTreeMap<String, Arc<DeclType>>),
 }
 
-/// Any JSON.
-pub(super) static ANY: Declared = Declared {
+/// Any JSON value.
+pub(super) static ANY: DeclType = DeclType {
     shape: Shape::Any,
-    most: REQUEST - 2,
-    least_bytes: 1,
+    max: MAX_REQUEST_BYTES - 2,
+    min_serialized_size: 1,
 };
 
-/// The key of a map. Upstream's estimates count it as empty.
-pub(super) static KEY: Declared = Declared {
-    shape: Shape::Plain("string"),
-    most: 0,
-    least_bytes: 2,
+/// A map key. Upstream's cost estimates treat it as empty.
+pub(super) static MAP_KEY: DeclType = DeclType {
+    shape: Shape::Primitive("string"),
+    max: 0,
+    min_serialized_size: 2,
 };
 
-/// Objects at two places of a schema have different types, even if they look the same.
-impl PartialEq for Declared {
+/// Objects at different schema nodes have distinct types, even if they are structurally equal.
+impl PartialEq for DeclType {
     fn eq(&self, other: &Self) -> bool {
         std::ptr::eq(self, other)
     }
 }
 
-impl Declared {
-    /// Reads an OpenAPI schema; `is_root` if it is that of whole objects. `None` if it names no type.
+impl DeclType {
+    /// Converts an OpenAPI schema. `is_root` is set if it describes a whole resource. Returns `None` if it declares no
+    /// type.
     #[must_use]
-    pub fn of(schema: &Value, is_root: bool) -> Option<Arc<Self>> {
-        let limit = |word: &str| schema[word].as_i64().map(|most| most.max(0).unsigned_abs());
-        // A character has up to four bytes.
-        let length = limit("maxLength").map(|most| most.saturating_mul(4));
-        let text = |word: &str| schema[word].as_str().unwrap_or_default();
-        let (shape, most, least_bytes) = match (text("type"), text("format")) {
+    pub fn from_schema(schema: &Value, is_root: bool) -> Option<Arc<Self>> {
+        let limit = |keyword: &str| {
+            schema[keyword]
+                .as_i64()
+                .map(|max| max.max(0).unsigned_abs())
+        };
+        // A character takes up to four bytes.
+        let length = limit("maxLength").map(|max| max.saturating_mul(4));
+        let text = |keyword: &str| schema[keyword].as_str().unwrap_or_default();
+        let (shape, max, min_serialized_size) = match (text("type"), text("format")) {
             _ if schema["x-kubernetes-int-or-string"] == true => {
-                (Shape::Any, length.unwrap_or(REQUEST - 2), 1)
+                (Shape::Any, length.unwrap_or(MAX_REQUEST_BYTES - 2), 1)
             }
-            ("boolean", _) => (Shape::Plain("bool"), 0, 4),
-            ("integer", _) => (Shape::Plain("int"), 0, 1),
-            ("number", _) => (Shape::Plain("double"), 0, 1),
+            ("boolean", _) => (Shape::Primitive("bool"), 0, 4),
+            ("integer", _) => (Shape::Primitive("int"), 0, 1),
+            ("number", _) => (Shape::Primitive("double"), 0, 1),
             ("string", "byte") => (
-                Shape::Plain("bytes"),
-                limit("maxLength").unwrap_or(REQUEST - 2),
+                Shape::Primitive("bytes"),
+                limit("maxLength").unwrap_or(MAX_REQUEST_BYTES - 2),
                 2,
             ),
-            ("string", "duration") => (Shape::Plain("duration"), 32, 3),
-            ("string", "date") => (Shape::Plain("timestamp"), 12, 12),
-            ("string", "date-time") => (Shape::Plain("timestamp"), 32, 21),
+            ("string", "duration") => (Shape::Primitive("duration"), 32, 3),
+            ("string", "date") => (Shape::Primitive("timestamp"), 12, 12),
+            ("string", "date-time") => (Shape::Primitive("timestamp"), 32, 21),
             ("string", _) => {
                 let choices = schema["enum"].as_array().into_iter().flatten();
                 let longest = choices
-                    .map(|one| one.as_str().map_or(0, str::len) as u64)
+                    .map(|choice| choice.as_str().map_or(0, str::len) as u64)
                     .max();
                 (
-                    Shape::Plain("string"),
-                    length.or(longest).unwrap_or(REQUEST - 2),
+                    Shape::Primitive("string"),
+                    length.or(longest).unwrap_or(MAX_REQUEST_BYTES - 2),
                     2,
                 )
             }
             ("array", _) => {
-                let items = Self::of(&schema["items"], false)?;
-                let most = limit("maxItems").unwrap_or((REQUEST - 2) / (items.least_bytes + 1));
+                let items = Self::from_schema(&schema["items"], false)?;
+                let max = limit("maxItems")
+                    .unwrap_or((MAX_REQUEST_BYTES - 2) / (items.min_serialized_size + 1));
                 (
-                    Shape::List(items, apiextensions::list_kind(schema.as_object()?)),
-                    most,
+                    Shape::List(items, structural::list_type(schema.as_object()?)),
+                    max,
                     2,
                 )
             }
             ("object", _) if schema["additionalProperties"].is_object() => {
-                let values = Self::of(&schema["additionalProperties"], false)?;
-                let most =
-                    limit("maxProperties").unwrap_or((REQUEST - 2) / (values.least_bytes + 6));
-                (Shape::Map(values), most, 2)
+                let values = Self::from_schema(&schema["additionalProperties"], false)?;
+                let max = limit("maxProperties")
+                    .unwrap_or((MAX_REQUEST_BYTES - 2) / (values.min_serialized_size + 6));
+                (Shape::Map(values), max, 2)
             }
             ("object", _) => {
                 return Some(Self::object(
@@ -111,24 +116,24 @@ impl Declared {
         };
         Some(Arc::new(Self {
             shape,
-            most,
-            least_bytes,
+            max,
+            min_serialized_size,
         }))
     }
 
     fn object(schema: &Value, is_resource: bool) -> Arc<Self> {
         let properties = &schema["properties"];
-        let implied = if is_resource {
-            implied(properties)
+        let implicit_fields = if is_resource {
+            implicit_fields(properties)
         } else {
             Value::Null
         };
-        let all = [properties, &implied]
+        let all = [properties, &implicit_fields]
             .into_iter()
             .filter_map(Value::as_object)
             .flatten();
         let fields: BTreeMap<_, _> = all
-            .filter_map(|(name, field)| Some((name.to_string(), Self::of(field, false)?)))
+            .filter_map(|(name, field)| Some((name.to_string(), Self::from_schema(field, false)?)))
             .collect();
         let required = schema["required"]
             .as_array()
@@ -137,21 +142,26 @@ impl Declared {
             .filter_map(Value::as_str);
         let required = required.filter(|name| properties[name]["default"].is_null());
         let sizes: BTreeMap<_, _> = required
-            .filter_map(|name| Some((name, name.len() as u64 + fields.get(name)?.least_bytes + 4)))
+            .filter_map(|name| {
+                Some((
+                    name,
+                    name.len() as u64 + fields.get(name)?.min_serialized_size + 4,
+                ))
+            })
             .collect();
         Arc::new(Self {
-            least_bytes: 2 + sizes.values().sum::<u64>(),
+            min_serialized_size: 2 + sizes.values().sum::<u64>(),
             shape: Shape::Object(fields),
-            most: 0,
+            max: 0,
         })
     }
 
-    /// How many such values fit into a request.
-    pub(crate) fn most_in_request(&self) -> u64 {
-        REQUEST / (self.least_bytes + 1)
+    /// Returns the number of such values that fit in one request.
+    pub(crate) fn max_cardinality(&self) -> u64 {
+        MAX_REQUEST_BYTES / (self.min_serialized_size + 1)
     }
 
-    /// A field of an object, by its name in JSON.
+    /// Looks up an object field by its JSON name.
     pub(crate) fn field(&self, name: &str) -> Option<&Arc<Self>> {
         if let Shape::Object(fields) = &self.shape {
             fields.get(name)
@@ -160,8 +170,8 @@ impl Declared {
         }
     }
 
-    /// The items of a list, or the values of a map.
-    pub(crate) fn inner(&self) -> Option<&Arc<Self>> {
+    /// Returns the type of a list's elements or a map's values.
+    pub(crate) fn elem_type(&self) -> Option<&Arc<Self>> {
         if let Shape::List(inner, _) | Shape::Map(inner) = &self.shape {
             Some(inner)
         } else {
@@ -172,16 +182,16 @@ impl Declared {
     pub(super) fn to_type(self: &Arc<Self>) -> Type {
         match &self.shape {
             Shape::Any => Type::Dyn,
-            Shape::Plain(name) => Type::Plain(name),
+            Shape::Primitive(name) => Type::Primitive(name),
             Shape::List(items, _) => Type::list(items.to_type()),
-            Shape::Map(values) => Type::map(Type::TEXT, values.to_type()),
+            Shape::Map(values) => Type::map(Type::STRING, values.to_type()),
             Shape::Object(_) => Type::Object(self.clone()),
         }
     }
 }
 
-/// The fields that rules see of every object of Kubernetes, unless the schema has all of them itself.
-fn implied(properties: &Value) -> Value {
+/// Returns the fields that rules can access on every Kubernetes object, or null if the schema declares them all.
+fn implicit_fields(properties: &Value) -> Value {
     let names = &properties["metadata"]["properties"];
     let all = [
         &properties["kind"],
@@ -192,7 +202,7 @@ fn implied(properties: &Value) -> Value {
     if all.iter().all(|field| field["type"] == "string") {
         return Value::Null;
     }
-    let name = |name: &str, most: i64| json!({ "type": "string", "maxLength": names[name]["maxLength"].as_i64().unwrap_or(most).min(most) });
+    let name = |name: &str, max: i64| json!({ "type": "string", "maxLength": names[name]["maxLength"].as_i64().unwrap_or(max).min(max) });
     json!({
         "kind": { "type": "string" },
         "apiVersion": { "type": "string" },
@@ -200,8 +210,8 @@ fn implied(properties: &Value) -> Value {
     })
 }
 
-/// The name in JSON of a field that an expression names: `a__dash__b` is `a-b`.
-pub(super) fn unescaped(name: &str) -> Cow<'_, str> {
+/// Converts a field name in an expression to its JSON name: `a__dash__b` becomes `a-b`.
+pub(super) fn unescape_field(name: &str) -> Cow<'_, str> {
     const ESCAPES: [(&str, &str); 4] = [
         ("underscores__", "__"),
         ("dot__", "."),
@@ -211,19 +221,19 @@ pub(super) fn unescaped(name: &str) -> Cow<'_, str> {
     if !name.as_bytes().contains(&b'_') {
         return name.into();
     }
-    let word = name
+    let keyword = name
         .strip_prefix("__")
         .and_then(|rest| rest.strip_suffix("__"));
-    if let Some(word) = word.filter(|word| RESERVED.contains(word)) {
-        return word.into();
+    if let Some(keyword) = keyword.filter(|keyword| RESERVED.contains(keyword)) {
+        return keyword.into();
     }
     let (mut out, mut rest) = (String::new(), name);
     while let Some((before, after)) = rest.split_once("__") {
         let known = ESCAPES
             .iter()
-            .find_map(|(escape, meaning)| Some((*meaning, after.strip_prefix(escape)?)));
-        let (meaning, after) = known.unwrap_or(("_", &rest[before.len() + 1..]));
-        out.extend([before, meaning]);
+            .find_map(|(escape, replacement)| Some((*replacement, after.strip_prefix(escape)?)));
+        let (replacement, after) = known.unwrap_or(("_", &rest[before.len() + 1..]));
+        out.extend([before, replacement]);
         rest = after;
     }
     (out + rest).into()

@@ -1,6 +1,7 @@
-//! Runs a plan, and stops it when it has cost too much.
+//! Evaluates a plan and enforces cost limits.
 //!
-//! Upstream's costs leave some work out: to compare two deep objects costs 1. So the real work and memory are counted, too.
+//! Upstream's cost model has gaps: comparing two deeply nested objects costs 1. Actual work and memory are therefore
+//! metered too.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -9,28 +10,28 @@ use std::sync::Arc;
 use bumpalo::Bump;
 
 use super::ast::{Literal, Selection};
-use super::cost::Price;
-use super::decl_type::Declared;
+use super::cost::CostModel;
+use super::decl_type::DeclType;
 use super::library::Function;
 use super::plan::{Op, Step};
 use super::value::{List, Map, Val};
 use crate::json::Value;
 
-/// The most that one expression may cost.
-const MOST_COST: u64 = 1_000_000;
+/// The cost limit for a single expression.
+const PER_CALL_COST_LIMIT: u64 = 1_000_000;
 
-/// The most memory of one expression.
-const MOST_BYTES: usize = 64 << 20;
+/// The memory limit for a single expression.
+const MAX_MEMORY_BYTES: usize = 64 << 20;
 
-/// How deep the values of an expression may be.
-const DEEPEST: usize = 256;
+/// The maximum nesting depth of values.
+const MAX_DEPTH: usize = 256;
 
-/// What is left for all expressions about one object.
+/// The remaining budget, shared by all expressions evaluated for one object.
 #[derive(Clone, Debug)]
 pub struct Budget {
-    /// In upstream's units.
+    /// The remaining cost, in upstream's units.
     pub cost: u64,
-    /// In steps of some ten nanoseconds.
+    /// The remaining work, in steps of roughly ten nanoseconds.
     work: u64,
 }
 
@@ -43,60 +44,60 @@ impl Default for Budget {
     }
 }
 
-/// Why an expression has no result.
+/// An error from evaluating an expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// Such as `division by zero`.
+pub enum EvalError {
+    /// A runtime error, such as `division by zero`.
     Error(Cow<'static, str>),
-    /// A function got values of types that it does not take.
+    /// No overload of a function accepts the argument types.
     NoOverload,
-    /// This expression costs too much.
-    TooExpensive,
-    /// The budget is used up.
+    /// The expression exceeded a per-call limit.
+    CostLimitExceeded,
+    /// The shared [`Budget`] is exhausted.
     OutOfBudget,
 }
 
-impl Fault {
-    /// Whether the whole expression ends, even where `||` would pass over an error.
-    pub(crate) fn is_final(&self) -> bool {
-        matches!(self, Self::TooExpensive | Self::OutOfBudget)
+impl EvalError {
+    /// Returns whether the error aborts evaluation, even where `||` would absorb an ordinary error.
+    pub(crate) fn is_fatal(&self) -> bool {
+        matches!(self, Self::CostLimitExceeded | Self::OutOfBudget)
     }
 }
 
-impl std::fmt::Display for Fault {
+impl std::fmt::Display for EvalError {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str(match self {
-            Self::Error(why) => why,
+            Self::Error(message) => message,
             Self::NoOverload => "no such overload",
-            Self::TooExpensive => "operation cancelled: actual cost limit exceeded",
-            Self::OutOfBudget => "the cost budget is used up",
+            Self::CostLimitExceeded => "operation cancelled: actual cost limit exceeded",
+            Self::OutOfBudget => "cost budget exhausted",
         })
     }
 }
 
-impl From<&'static str> for Fault {
-    fn from(why: &'static str) -> Self {
-        Self::Error(why.into())
+impl From<&'static str> for EvalError {
+    fn from(message: &'static str) -> Self {
+        Self::Error(message.into())
     }
 }
 
-impl From<String> for Fault {
-    /// Errors quote values, and loops copy errors. So long ones are cut.
-    fn from(why: String) -> Self {
+impl From<String> for EvalError {
+    /// Truncates long messages, because errors quote values and comprehensions clone errors.
+    fn from(message: String) -> Self {
         Self::Error(
-            if why.len() > 1024 {
-                why.chars().take(1024).collect()
+            if message.len() > 1024 {
+                message.chars().take(1024).collect()
             } else {
-                why
+                message
             }
             .into(),
         )
     }
 }
 
-pub(super) type Outcome<'a> = Result<Val<'a>, Fault>;
+pub(super) type EvalResult<'a> = Result<Val<'a>, EvalError>;
 
-/// Gives out time and memory.
+/// Meters work and memory, and allocates from the arena.
 pub(super) struct Meter<'a> {
     arena: &'a Bump,
     work: Cell<u64>,
@@ -105,80 +106,83 @@ pub(super) struct Meter<'a> {
 }
 
 impl<'a> Meter<'a> {
-    pub(super) fn work(&self, steps: usize) -> Result<(), Fault> {
-        let left = self.work.get().checked_sub(steps as u64);
-        self.work.set(left.unwrap_or(0));
-        if left.is_some() {
+    pub(super) fn charge(&self, steps: usize) -> Result<(), EvalError> {
+        let remaining = self.work.get().checked_sub(steps as u64);
+        self.work.set(remaining.unwrap_or(0));
+        if remaining.is_some() {
             Ok(())
         } else {
-            Err(Fault::OutOfBudget)
+            Err(EvalError::OutOfBudget)
         }
     }
 
-    /// Call this before so many bytes are made.
-    pub(super) fn reserve(&self, bytes: usize) -> Result<(), Fault> {
+    /// Accounts for an allocation of this size. Call it before allocating.
+    pub(super) fn reserve(&self, bytes: usize) -> Result<(), EvalError> {
         self.bytes.set(self.bytes.get().saturating_add(bytes));
-        if self.bytes.get() > MOST_BYTES {
-            Err(Fault::TooExpensive)
+        if self.bytes.get() > MAX_MEMORY_BYTES {
+            Err(EvalError::CostLimitExceeded)
         } else {
-            self.work(bytes / 32)
+            self.charge(bytes / 32)
         }
     }
 
-    /// One step into a value.
-    pub(super) fn deeper<T>(&self, look: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
-        self.work(1)?;
+    /// Runs `visit` one level deeper in a value, enforcing the depth limit.
+    pub(super) fn descend<T>(
+        &self,
+        visit: impl FnOnce() -> Result<T, EvalError>,
+    ) -> Result<T, EvalError> {
+        self.charge(1)?;
         let depth = self.depth.replace(self.depth.get() + 1);
-        let seen = if depth < DEEPEST {
-            look()
+        let result = if depth < MAX_DEPTH {
+            visit()
         } else {
-            Err(Fault::TooExpensive)
+            Err(EvalError::CostLimitExceeded)
         };
         self.depth.set(depth);
-        seen
+        result
     }
 
-    pub(super) fn keep<T: Copy>(&self, value: T) -> Result<&'a T, Fault> {
+    pub(super) fn alloc<T: Copy>(&self, value: T) -> Result<&'a T, EvalError> {
         self.reserve(size_of::<T>())?;
         Ok(self.arena.alloc(value))
     }
 
-    pub(super) fn keep_all<T: Copy>(&self, values: &[T]) -> Result<&'a [T], Fault> {
+    pub(super) fn alloc_slice<T: Copy>(&self, values: &[T]) -> Result<&'a [T], EvalError> {
         self.reserve(size_of_val(values))?;
         Ok(self.arena.alloc_slice_copy(values))
     }
 
-    pub(super) fn keep_text(&self, text: &str) -> Result<&'a str, Fault> {
+    pub(super) fn alloc_str(&self, text: &str) -> Result<&'a str, EvalError> {
         self.reserve(text.len())?;
         Ok(self.arena.alloc_str(text))
     }
 
-    pub(super) fn text(&self, text: impl AsRef<str>) -> Outcome<'a> {
-        self.keep_text(text.as_ref()).map(Val::Text)
+    pub(super) fn string(&self, text: impl AsRef<str>) -> EvalResult<'a> {
+        self.alloc_str(text.as_ref()).map(Val::Str)
     }
 
-    pub(super) fn list(&self, items: impl IntoIterator<Item = Outcome<'a>>) -> Outcome<'a> {
+    pub(super) fn list(&self, items: impl IntoIterator<Item = EvalResult<'a>>) -> EvalResult<'a> {
         let items = items
             .into_iter()
-            .take(MOST_BYTES / size_of::<Val<'_>>() + 1)
+            .take(MAX_MEMORY_BYTES / size_of::<Val<'_>>() + 1)
             .collect::<Result<Vec<_>, _>>()?;
-        Ok(Val::List(List::Made(self.keep_all(&items)?, None)))
+        Ok(Val::List(List::Owned(self.alloc_slice(&items)?, None)))
     }
 
-    pub(super) fn optional(&self, value: Option<Val<'a>>) -> Outcome<'a> {
+    pub(super) fn optional(&self, value: Option<Val<'a>>) -> EvalResult<'a> {
         value
-            .map(|value| self.keep(value))
+            .map(|value| self.alloc(value))
             .transpose()
             .map(Val::Optional)
     }
 }
 
-pub(super) fn run(
+pub(super) fn eval(
     plan: &Op,
-    variables: &[(Arc<Declared>, bool, bool)],
+    variables: &[(Arc<DeclType>, bool, bool)],
     values: &[Option<&Value>],
     budget: &mut Budget,
-) -> Result<Value, Fault> {
+) -> Result<Value, EvalError> {
     let arena = Bump::new();
     let meter = Meter {
         arena: &arena,
@@ -187,64 +191,66 @@ pub(super) fn run(
         depth: 0.into(),
     };
     let mut scope = Vec::with_capacity(8);
-    for (number, (declared, is_optional, _)) in variables.iter().enumerate() {
+    for (index, (decl_type, is_optional, _)) in variables.iter().enumerate() {
         let value = values
-            .get(number)
+            .get(index)
             .copied()
             .flatten()
-            .map(|value| Val::of(&meter, value, declared));
+            .map(|value| Val::from_json(&meter, value, decl_type));
         scope.push(match is_optional {
             true => value.transpose().and_then(|value| meter.optional(value)),
             false => value.unwrap_or(Err("no such attribute".into())),
         });
     }
-    let mut run = Run {
+    let mut interpreter = Interpreter {
         meter,
         scope,
-        collected: Vec::new(),
-        owed: Vec::new(),
+        accumulated: Vec::new(),
+        deferred_cost: Vec::new(),
         cost: 0,
     };
-    let result = run.visit(plan).and_then(|value| value.to_json(&run.meter));
-    let left = budget.cost.checked_sub(run.cost);
+    let result = interpreter
+        .visit(plan)
+        .and_then(|value| value.to_json(&interpreter.meter));
+    let remaining = budget.cost.checked_sub(interpreter.cost);
     *budget = Budget {
-        cost: left.unwrap_or(0),
-        work: run.meter.work.get(),
+        cost: remaining.unwrap_or(0),
+        work: interpreter.meter.work.get(),
     };
-    left.ok_or(Fault::OutOfBudget).and(result)
+    remaining.ok_or(EvalError::OutOfBudget).and(result)
 }
 
-struct Run<'a> {
+struct Interpreter<'a> {
     meter: Meter<'a>,
-    /// An error counts only when its variable is used.
-    scope: Vec<Outcome<'a>>,
-    /// What the running loops have collected, the innermost last: items, or keys and values in turn.
-    collected: Vec<Val<'a>>,
-    /// Places of bound variables, and what they cost. Upstream pays for one when it is first used.
-    owed: Vec<(usize, u64)>,
+    /// An error stored here only surfaces when its variable is read.
+    scope: Vec<EvalResult<'a>>,
+    /// The accumulators of the active comprehensions, innermost last: elements, or alternating keys and values.
+    accumulated: Vec<Val<'a>>,
+    /// The slots of bound variables and their costs. Upstream charges for a binding on first use.
+    deferred_cost: Vec<(usize, u64)>,
     cost: u64,
 }
 
-impl<'a> Run<'a> {
-    fn pay(&mut self, cost: u64) -> Result<(), Fault> {
+impl<'a> Interpreter<'a> {
+    fn add_cost(&mut self, cost: u64) -> Result<(), EvalError> {
         self.cost = self.cost.saturating_add(cost);
-        if self.cost > MOST_COST {
-            Err(Fault::TooExpensive)
+        if self.cost > PER_CALL_COST_LIMIT {
+            Err(EvalError::CostLimitExceeded)
         } else {
             Ok(())
         }
     }
 
-    /// Runs a part whose error may not matter.
-    fn attempt(&mut self, op: &'a Op) -> Result<Outcome<'a>, Fault> {
+    /// Evaluates an operand whose error may be absorbed. Only fatal errors are propagated.
+    fn try_visit(&mut self, op: &'a Op) -> Result<EvalResult<'a>, EvalError> {
         match self.visit(op) {
-            Err(fault) if fault.is_final() => Err(fault),
-            outcome => Ok(outcome),
+            Err(error) if error.is_fatal() => Err(error),
+            result => Ok(result),
         }
     }
 
-    fn visit(&mut self, op: &'a Op) -> Outcome<'a> {
-        self.meter.work(1)?;
+    fn visit(&mut self, op: &'a Op) -> EvalResult<'a> {
+        self.meter.charge(1)?;
         match op {
             Op::Literal(literal) => Ok(match literal {
                 Literal::Null => Val::Null,
@@ -252,22 +258,22 @@ impl<'a> Run<'a> {
                 Literal::Int(value) => Val::Int(*value),
                 Literal::Uint(value) => Val::Uint(*value),
                 Literal::Double(value) => Val::Double(*value),
-                Literal::Text(value) => Val::Text(value),
+                Literal::Str(value) => Val::Str(value),
                 Literal::Bytes(value) => Val::Bytes(value),
             }),
             Op::Type(name) => Ok(Val::Type(name)),
             Op::Pattern(pattern) => Ok(Val::Pattern(pattern)),
-            Op::Variable(place) => {
-                let owed = self
-                    .owed
+            Op::Variable(slot) => {
+                let deferred_cost = self
+                    .deferred_cost
                     .iter_mut()
-                    .find(|(of, _)| of == place)
+                    .find(|(bound_slot, _)| bound_slot == slot)
                     .map(|(_, cost)| std::mem::take(cost));
-                self.pay(owed.unwrap_or(0))?;
-                self.scope[*place].clone()
+                self.add_cost(deferred_cost.unwrap_or(0))?;
+                self.scope[*slot].clone()
             }
             Op::Path { start, steps, cost } => {
-                self.pay(*cost)?;
+                self.add_cost(*cost)?;
                 let start = self.visit(start)?;
                 if steps.is_empty() {
                     Ok(start)
@@ -275,60 +281,67 @@ impl<'a> Run<'a> {
                     self.path(start, steps)
                 }
             }
-            Op::If(parts) => match self.visit(&parts[0])? {
-                Val::Bool(holds) => self.visit(&parts[if holds { 1 } else { 2 }]),
-                _ => Err(Fault::NoOverload),
+            Op::Conditional(operands) => match self.visit(&operands[0])? {
+                Val::Bool(condition) => self.visit(&operands[if condition { 1 } else { 2 }]),
+                _ => Err(EvalError::NoOverload),
             },
-            Op::Logic(ends, parts) => {
-                let mut outcome = Ok(Val::Bool(!ends));
-                for part in &**parts {
-                    match self.attempt(part)? {
-                        Ok(Val::Bool(value)) if value == *ends => return Ok(Val::Bool(value)),
+            Op::Logical(short_circuit, operands) => {
+                let mut result = Ok(Val::Bool(!short_circuit));
+                for operand in &**operands {
+                    match self.try_visit(operand)? {
+                        Ok(Val::Bool(value)) if value == *short_circuit => {
+                            return Ok(Val::Bool(value));
+                        }
                         Ok(Val::Bool(_)) => {}
-                        wrong => outcome = outcome.and(wrong).and(Err(Fault::NoOverload)),
+                        other => result = result.and(other).and(Err(EvalError::NoOverload)),
                     }
                 }
-                outcome
+                result
             }
-            Op::Otherwise(unwraps, parts) => match self.visit(&parts[0])? {
-                Val::Optional(None) => self.visit(&parts[1]),
+            Op::OptionalOr(unwraps, operands) => match self.visit(&operands[0])? {
+                Val::Optional(None) => self.visit(&operands[1]),
                 some @ Val::Optional(Some(value)) => Ok(if *unwraps { *value } else { some }),
-                _ => Err(Fault::NoOverload),
+                _ => Err(EvalError::NoOverload),
             },
-            Op::Call(functions, parts, price) => self.call(functions, parts, *price),
-            Op::List(parts, optional, cost) => {
-                let items = self.entries(parts, 1, optional, *cost)?;
-                Ok(Val::List(List::Made(self.meter.keep_all(&items)?, None)))
+            Op::Call(functions, operands, cost_model) => {
+                self.call(functions, operands, *cost_model)
             }
-            Op::Map(parts, optional, cost) => {
-                let entries = self.entries(parts, 2, optional, *cost)?;
-                Map::make(&self.meter, &entries, true)
+            Op::List(operands, optional, cost) => {
+                let items = self.entries(operands, 1, optional, *cost)?;
+                Ok(Val::List(List::Owned(
+                    self.meter.alloc_slice(&items)?,
+                    None,
+                )))
             }
-            Op::Fold(variables, parts) => {
-                let (scope, collected) = (self.scope.len(), self.collected.len());
-                let outcome = self.fold(*variables, parts);
+            Op::Map(operands, optional, cost) => {
+                let entries = self.entries(operands, 2, optional, *cost)?;
+                Map::from_pairs(&self.meter, &entries, true)
+            }
+            Op::Comprehension(variables, operands) => {
+                let (scope, accumulated) = (self.scope.len(), self.accumulated.len());
+                let result = self.fold(*variables, operands);
                 self.scope.truncate(scope);
-                self.collected.truncate(collected);
-                outcome
+                self.accumulated.truncate(accumulated);
+                result
             }
-            Op::Collect(parts) => self.collect(parts),
-            Op::Bind(parts) => {
+            Op::Accumulate(operands) => self.collect(operands),
+            Op::Bind(operands) => {
                 let before = self.cost;
-                let value = self.attempt(&parts[0])?;
-                self.owed.push((
+                let value = self.try_visit(&operands[0])?;
+                self.deferred_cost.push((
                     self.scope.len(),
                     std::mem::replace(&mut self.cost, before) - before,
                 ));
                 self.scope.push(value);
-                let outcome = self.visit(&parts[1]);
+                let result = self.visit(&operands[1]);
                 self.scope.pop();
-                self.owed.pop();
-                outcome
+                self.deferred_cost.pop();
+                result
             }
         }
     }
 
-    fn path(&mut self, start: Val<'a>, steps: &'a [Step]) -> Outcome<'a> {
+    fn path(&mut self, start: Val<'a>, steps: &'a [Step]) -> EvalResult<'a> {
         let is_test = steps
             .last()
             .is_some_and(|last| last.selection == Selection::Test);
@@ -344,23 +357,23 @@ impl<'a> Run<'a> {
         };
         for step in steps {
             is_optional |= step.selection == Selection::Optional;
-            self.pay((!is_optional).into())?;
+            self.add_cost((!is_optional).into())?;
             let key = self.visit(&step.key)?;
             if !matches!(
                 key,
-                Val::Text(_) | Val::Int(_) | Val::Uint(_) | Val::Bool(_) | Val::Double(_)
+                Val::Str(_) | Val::Int(_) | Val::Uint(_) | Val::Bool(_) | Val::Double(_)
             ) {
                 return Err(format!("invalid qualifier type: {}", key.type_name()).into());
             }
-            value = match value.part(&self.meter, key)? {
-                Some(part) => part,
+            value = match value.lookup(&self.meter, key)? {
+                Some(lookup) => lookup,
                 None if is_optional || step.selection == Selection::Test => return Ok(absent),
                 None if matches!(value, Val::List(_)) => {
-                    return Err(format!("index out of bounds: {}", key.shown()).into());
+                    return Err(format!("index out of bounds: {}", key.display()).into());
                 }
-                None => return Err(format!("no such key: {}", key.shown()).into()),
+                None => return Err(format!("no such key: {}", key.display()).into()),
             };
-            self.pay(is_optional.into())?;
+            self.add_cost(is_optional.into())?;
         }
         match (is_test, is_optional) {
             (true, _) => Ok(Val::Bool(true)),
@@ -372,51 +385,51 @@ impl<'a> Run<'a> {
     fn call(
         &mut self,
         functions: &[&Function],
-        parts: &'a [Op],
-        price: Option<Price>,
-    ) -> Outcome<'a> {
-        let (mut arguments, mut failed) = ([Val::Null; 4], None);
-        for (argument, part) in arguments.iter_mut().zip(parts) {
-            match self.attempt(part)? {
+        operands: &'a [Op],
+        cost_model: Option<CostModel>,
+    ) -> EvalResult<'a> {
+        let (mut arguments, mut first_error) = ([Val::Null; 4], None);
+        for (argument, operand) in arguments.iter_mut().zip(operands) {
+            match self.try_visit(operand)? {
                 Ok(value) => *argument = value,
-                Err(fault) if parts.len() > 2 => return Err(fault),
-                Err(fault) => failed = failed.or(Some(fault)),
+                Err(error) if operands.len() > 2 => return Err(error),
+                Err(error) => first_error = first_error.or(Some(error)),
             }
-            self.meter.work(argument.bytes() / 32)?;
+            self.meter.charge(argument.byte_len() / 32)?;
         }
-        let arguments = &arguments[..parts.len()];
-        let outcome = failed.map(Err).unwrap_or_else(|| {
-            let mut outcomes = functions
+        let arguments = &arguments[..operands.len()];
+        let result = first_error.map(Err).unwrap_or_else(|| {
+            let mut results = functions
                 .iter()
-                .map(|function| (function.run)(&self.meter, arguments));
-            outcomes
-                .find(|outcome| !matches!(outcome, Err(Fault::NoOverload)))
-                .unwrap_or(Err(Fault::NoOverload))
+                .map(|function| (function.eval)(&self.meter, arguments));
+            results
+                .find(|result| !matches!(result, Err(EvalError::NoOverload)))
+                .unwrap_or(Err(EvalError::NoOverload))
         });
-        if let Some(price) = price {
-            self.pay(price.actual(
+        if let Some(cost_model) = cost_model {
+            self.add_cost(cost_model.actual(
                 &self.meter,
                 arguments,
-                *outcome.as_ref().unwrap_or(&Val::Null),
+                *result.as_ref().unwrap_or(&Val::Null),
             )?)?;
         }
-        outcome
+        result
     }
 
-    /// The values of a literal list or map. An entry has `width` parts, and is left out if its last one is an empty optional.
+    /// Evaluates a list or map literal. An entry has `width` operands and is omitted if the last is an empty optional.
     fn entries(
         &mut self,
-        parts: &'a [Op],
+        operands: &'a [Op],
         width: usize,
         optional: &[bool],
         cost: u64,
-    ) -> Result<Vec<Val<'a>>, Fault> {
-        self.pay(cost)?;
-        let mut values = Vec::with_capacity(parts.len());
-        for (entry, is_optional) in parts.chunks(width).zip(optional) {
+    ) -> Result<Vec<Val<'a>>, EvalError> {
+        self.add_cost(cost)?;
+        let mut values = Vec::with_capacity(operands.len());
+        for (entry, is_optional) in operands.chunks(width).zip(optional) {
             let before = values.len();
-            for part in entry {
-                values.push(self.visit(part)?);
+            for operand in entry {
+                values.push(self.visit(operand)?);
             }
             match values.pop_if(|_| *is_optional) {
                 Some(Val::Optional(Some(value))) => values.push(*value),
@@ -436,69 +449,69 @@ impl<'a> Run<'a> {
     fn fold(
         &mut self,
         variables: usize,
-        [range, first, condition, step, last]: &'a [Op; 5],
-    ) -> Outcome<'a> {
+        [range, init, condition, step, last]: &'a [Op; 5],
+    ) -> EvalResult<'a> {
         let range = self.visit(range)?;
         let (count, entries) = match range {
             Val::List(list) => (list.len(), Vec::new()),
             Val::Map(map) => (map.len(), map.entries(&self.meter)?),
             _ => return Err(format!("got '{}', expected iterable type", range.type_name()).into()),
         };
-        let (result, collected) = (self.scope.len(), self.collected.len());
-        let first = self.visit(first)?;
-        self.scope.push(Ok(first));
-        for number in 0..count {
-            self.scope.truncate(result + 1);
-            if let Some((key, value)) = entries.get(number) {
+        let (accumulator, accumulated) = (self.scope.len(), self.accumulated.len());
+        let init = self.visit(init)?;
+        self.scope.push(Ok(init));
+        for index in 0..count {
+            self.scope.truncate(accumulator + 1);
+            if let Some((key, value)) = entries.get(index) {
                 self.scope
                     .extend([Ok(*key), Ok(*value)].into_iter().take(variables));
             } else if let Val::List(list) = range {
                 self.scope.extend(
-                    [Ok(Val::count(number)), list.get(&self.meter, number)]
+                    [Ok(Val::count(index)), list.get(&self.meter, index)]
                         .into_iter()
                         .skip(2 - variables),
                 );
             }
-            if let Ok(Val::Bool(false)) = self.attempt(condition)? {
+            if let Ok(Val::Bool(false)) = self.try_visit(condition)? {
                 break;
             }
-            let outcome = self.attempt(step)?;
-            // Only `all` and `exists` can get over an error.
-            if matches!(first, Val::Bool(_)) || self.scope[result].is_ok() {
-                self.scope[result] = outcome;
+            let result = self.try_visit(step)?;
+            // Only `all` and `exists` can recover from an error.
+            if matches!(init, Val::Bool(_)) || self.scope[accumulator].is_ok() {
+                self.scope[accumulator] = result;
             }
         }
         let last = self.visit(last)?;
-        match first {
-            Val::List(_) => Ok(Val::List(List::Made(
-                self.meter.keep_all(&self.collected[collected..])?,
+        match init {
+            Val::List(_) => Ok(Val::List(List::Owned(
+                self.meter.alloc_slice(&self.accumulated[accumulated..])?,
                 None,
             ))),
-            Val::Map(_) => Map::make(&self.meter, &self.collected[collected..], false),
+            Val::Map(_) => Map::from_pairs(&self.meter, &self.accumulated[accumulated..], false),
             _ => Ok(last),
         }
     }
 
-    fn collect(&mut self, parts: &'a [Op]) -> Outcome<'a> {
-        // Upstream pays for the variable with the result, and for a call.
-        self.pay(2)?;
-        match (self.visit(&parts[0])?, parts.get(1)) {
+    fn collect(&mut self, operands: &'a [Op]) -> EvalResult<'a> {
+        // Upstream charges for reading the accumulator and for one call.
+        self.add_cost(2)?;
+        match (self.visit(&operands[0])?, operands.get(1)) {
             (key, Some(value)) => {
                 let value = self.visit(value)?;
-                self.collected.extend([key, value]);
+                self.accumulated.extend([key, value]);
             }
-            (Val::List(List::Made(items, _)), _) if matches!(parts[0], Op::List(..)) => {
-                self.collected.extend(items)
+            (Val::List(List::Owned(items, _)), _) if matches!(operands[0], Op::List(..)) => {
+                self.accumulated.extend(items)
             }
             (Val::Map(map), _) => {
                 self.meter.reserve(map.len() * 2 * size_of::<Val<'_>>())?;
-                self.collected.extend(
+                self.accumulated.extend(
                     map.entries(&self.meter)?
                         .into_iter()
                         .flat_map(<[_; 2]>::from),
                 );
             }
-            _ => return Err(Fault::NoOverload),
+            _ => return Err(EvalError::NoOverload),
         }
         Ok(Val::Null)
     }

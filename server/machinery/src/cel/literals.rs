@@ -1,13 +1,13 @@
-//! Finds literals that cannot work: times, patterns, texts for `format`, and lists or maps of mixed types.
+//! Validates literals at compile time: timestamps, durations, regexes, format strings, and homogeneous lists and maps.
 
 use super::ast::{Expr, Issue, Literal, Node};
 use super::checker::mismatch;
 use super::library::{format, time};
-use crate::apiextensions::crd::pattern;
+use crate::regexp;
 
-pub(super) fn check(tree: &Expr) -> Result<(), Vec<Issue>> {
+pub(super) fn check(expr: &Expr) -> Result<(), Vec<Issue>> {
     let mut issues = Vec::new();
-    visit(tree, false, &mut issues);
+    visit(expr, false, &mut issues);
     if issues.is_empty() {
         Ok(())
     } else {
@@ -15,46 +15,58 @@ pub(super) fn check(tree: &Expr) -> Result<(), Vec<Issue>> {
     }
 }
 
-fn visit(tree: &Expr, may_mix: bool, issues: &mut Vec<Issue>) {
-    let name = tree.function();
-    for part in &tree.parts {
-        visit(part, may_mix || name == "format", issues);
+fn visit(expr: &Expr, allows_mixed: bool, issues: &mut Vec<Issue>) {
+    let name = expr.function();
+    for child in &expr.children {
+        visit(child, allows_mixed || name == "format", issues);
     }
-    let parts = tree.parts.iter();
-    match &tree.node {
-        Node::List(optional) if !may_mix => issues.extend(mixed(parts.zip(optional)).take(1)),
-        Node::Map(optional) if !may_mix => {
-            issues.extend(mixed(parts.clone().step_by(2).map(|key| (key, &false))));
-            issues.extend(mixed(parts.skip(1).step_by(2).zip(optional)));
+    let children = expr.children.iter();
+    match &expr.node {
+        Node::List(optional) if !allows_mixed => {
+            issues.extend(type_mismatches(children.zip(optional)).take(1))
         }
-        Node::Call { .. } if name == "format" => issues.extend(format::check(tree).err()),
+        Node::Map(optional) if !allows_mixed => {
+            issues.extend(type_mismatches(
+                children.clone().step_by(2).map(|key| (key, &false)),
+            ));
+            issues.extend(type_mismatches(children.skip(1).step_by(2).zip(optional)));
+        }
+        Node::Call { .. } if name == "format" => issues.extend(format::check(expr).err()),
         Node::Call { has_target, .. } => {
-            let Some(argument) = tree.parts.get(usize::from(*has_target)) else {
+            let Some(argument) = expr.children.get(usize::from(*has_target)) else {
                 return;
             };
-            let is_wrong = match (name, argument.literal()) {
-                ("duration", Some(Literal::Text(text))) => time::duration(text).is_none(),
-                ("timestamp", Some(Literal::Text(text))) => time::Time::read(text).is_err(),
-                ("timestamp", Some(Literal::Int(seconds))) => time::Time::at(*seconds).is_err(),
-                ("matches", Some(Literal::Text(text))) => pattern::fault(text).is_some(),
+            let is_invalid = match (name, argument.literal()) {
+                ("duration", Some(Literal::Str(text))) => {
+                    crate::strfmt::parse_go_duration(text).is_none()
+                }
+                ("timestamp", Some(Literal::Str(text))) => time::Time::from_rfc3339(text).is_err(),
+                ("timestamp", Some(Literal::Int(seconds))) => {
+                    time::Time::from_seconds(*seconds).is_err()
+                }
+                ("matches", Some(Literal::Str(text))) => regexp::syntax_error(text).is_some(),
                 _ => false,
             };
-            issues.extend(is_wrong.then(|| Issue(argument.at, format!("invalid {name} argument"))));
+            issues.extend(
+                is_invalid.then(|| Issue(argument.offset, format!("invalid {name} argument"))),
+            );
         }
         _ => {}
     }
 }
 
-/// The parts that have another type than the first.
-fn mixed<'e>(parts: impl Iterator<Item = (&'e Expr, &'e bool)>) -> impl Iterator<Item = Issue> {
+/// Returns an error for each element whose type differs from the first.
+fn type_mismatches<'e>(
+    children: impl Iterator<Item = (&'e Expr, &'e bool)>,
+) -> impl Iterator<Item = Issue> {
     let mut first = None;
-    parts.filter_map(move |(part, is_optional)| {
-        let own = part
-            .of
-            .inside_optional()
+    children.filter_map(move |(child, is_optional)| {
+        let actual = child
+            .ty
+            .optional_inner()
             .filter(|_| *is_optional)
-            .unwrap_or(&part.of);
-        let first = *first.get_or_insert(own);
-        (first != own).then(|| mismatch(part.at, first, own))
+            .unwrap_or(&child.ty);
+        let first = *first.get_or_insert(actual);
+        (first != actual).then(|| mismatch(child.offset, first, actual))
     })
 }

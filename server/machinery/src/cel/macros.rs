@@ -1,25 +1,26 @@
-//! Expands macros such as `all` and `map` into loops. They become what they become in cel-go, since costs depend on that.
+//! Expands macros such as `all` and `map` into comprehensions. The expansions match cel-go's, because costs depend on
+//! them.
 
-use super::ast::{Expr, Issue, Literal, Node, RESULT, Selection};
+use super::ast::{ACCUMULATOR, Expr, Issue, Literal, Node, Selection};
 
-/// A call, or what it stands for if it is a macro.
+/// Expands a macro call, or returns an ordinary call if the name is not a macro.
 pub(super) fn expand(
-    at: usize,
+    offset: usize,
     name: &str,
     has_target: bool,
-    mut parts: Vec<Expr>,
+    mut children: Vec<Expr>,
 ) -> Result<Expr, Issue> {
-    let variables = match (name, has_target, parts.len()) {
+    let variables = match (name, has_target, children.len()) {
         ("has", false, 1) => {
-            let mut field = parts.remove(0);
+            let mut field = children.remove(0);
             let Node::Select(_, selection @ Selection::Plain) = &mut field.node else {
                 return Err(Issue(
-                    field.at,
+                    field.offset,
                     "invalid argument to has() macro".to_owned(),
                 ));
             };
             *selection = Selection::Test;
-            return Ok(Expr { at, ..field });
+            return Ok(Expr { offset, ..field });
         }
         (
             "all" | "exists" | "exists_one" | "existsOne" | "filter" | "sortBy" | "optMap"
@@ -30,19 +31,19 @@ pub(super) fn expand(
         | ("map", true, 3 | 4) => 1,
         ("all" | "exists" | "exists_one" | "existsOne", true, 4)
         | ("transformList" | "transformMap" | "transformMapEntry", true, 4 | 5) => 2,
-        _ => return Ok(Expr::call(at, name, has_target, parts)),
+        _ => return Ok(Expr::call(offset, name, has_target, children)),
     };
     let mut names: Vec<String> = Vec::new();
-    for variable in parts.drain(1..=variables) {
-        let why = match (variable.node, name) {
-            (Node::Name(one), _) if names.contains(&one) => {
-                format!("duplicate variable name: {one}")
+    for variable in children.drain(1..=variables) {
+        let message = match (variable.node, name) {
+            (Node::Name(ident), _) if names.contains(&ident) => {
+                format!("duplicate variable name: {ident}")
             }
-            (Node::Name(one), _) if one == "__result__" => {
+            (Node::Name(ident), _) if ident == "__result__" => {
                 "iteration variable overwrites accumulator variable".to_owned()
             }
-            (Node::Name(one), _) => {
-                names.push(one);
+            (Node::Name(ident), _) => {
+                names.push(ident);
                 continue;
             }
             (_, "map" | "filter" | "sortBy") => "argument is not an identifier".to_owned(),
@@ -51,17 +52,17 @@ pub(super) fn expand(
             }
             _ => "argument must be a simple name".to_owned(),
         };
-        return Err(Issue(variable.at, why));
+        return Err(Issue(variable.offset, message));
     }
-    let (body, target) = (parts.remove(parts.len() - 1), parts.remove(0));
-    Ok(Maker(at).make(name, target, names, parts.pop(), body))
+    let (body, target) = (children.remove(children.len() - 1), children.remove(0));
+    Ok(ExprBuilder(offset).build(name, target, names, children.pop(), body))
 }
 
-/// Makes nodes at a place of the text.
+/// Builds nodes at a given source offset.
 #[derive(Clone, Copy)]
-struct Maker(usize);
+struct ExprBuilder(usize);
 
-impl Maker {
+impl ExprBuilder {
     fn leaf(self, node: Node) -> Expr {
         Expr::new(self.0, node, Vec::new())
     }
@@ -70,11 +71,11 @@ impl Maker {
         self.leaf(Node::Name(name.to_owned()))
     }
 
-    fn call(self, name: &str, parts: impl Into<Vec<Expr>>) -> Expr {
-        Expr::call(self.0, name, false, parts.into())
+    fn call(self, name: &str, children: impl Into<Vec<Expr>>) -> Expr {
+        Expr::call(self.0, name, false, children.into())
     }
 
-    fn make(
+    fn build(
         self,
         name: &str,
         target: Expr,
@@ -82,9 +83,9 @@ impl Maker {
         mut filter: Option<Expr>,
         body: Expr,
     ) -> Expr {
-        let result = || self.name(RESULT);
+        let result = || self.name(ACCUMULATOR);
         let literal = |literal| self.leaf(Node::Literal(literal));
-        let method = |name, parts| Expr::call(self.0, name, true, parts);
+        let method = |name, children| Expr::call(self.0, name, true, children);
         let append = |item| {
             self.call(
                 "_+_",
@@ -99,7 +100,7 @@ impl Maker {
             self.leaf(Node::Map(Vec::new())),
         );
         let (mut condition, mut last) = (literal(Literal::Bool(true)), result());
-        let (first, mut step) = match name {
+        let (init, mut step) = match name {
             "all" => {
                 condition = self.call("@not_strictly_false", [result()]);
                 (
@@ -135,7 +136,7 @@ impl Maker {
             ),
             "transformMapEntry" => (map, self.call("cel.@mapInsert", [result(), body])),
             "sortBy" => {
-                let keys = self.make("map", self.name("@input"), names, None, body);
+                let keys = self.build("map", self.name("@input"), names, None, body);
                 let sorted = method("@sortByAssociatedKeys", vec![self.name("@input"), keys]);
                 return Expr::new(
                     self.0,
@@ -167,8 +168,8 @@ impl Maker {
         }
         Expr::new(
             self.0,
-            Node::Fold(names),
-            vec![target, first, condition, step, last],
+            Node::Comprehension(names),
+            vec![target, init, condition, step, last],
         )
     }
 }

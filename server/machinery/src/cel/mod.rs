@@ -1,9 +1,9 @@
-//! CEL, the Common Expression Language, as Kubernetes 1.37 has it: the same functions, types, costs and errors.
+//! The Common Expression Language (CEL) as in Kubernetes 1.37, with the same functions, types, costs and errors.
 //!
-//! Text becomes a program in these steps: `scan` and `parse` make a tree (`syntax`) and expand `macros`; `check` gives it
-//! `types`; `literals` looks at constants; `estimate` says what it can cost at most; `plan` makes what `run` carries out.
-//! A `value` borrows from the JSON tree that it is about, and reads it as `declared`. `library` has all functions, each
-//! with its `price`.
+//! Compilation has these stages: `lexer` and `parser` build the `ast` and expand `macros`; `checker` assigns `types`;
+//! `literals` validates constants; `estimate` computes the worst-case cost; `plan` produces what the `interpreter`
+//! evaluates. A `value` borrows from the input JSON and interprets it according to its `decl_type`. `library` declares
+//! all functions, each with its `cost` model.
 
 mod ast;
 mod checker;
@@ -23,76 +23,78 @@ mod value;
 use std::sync::Arc;
 
 use ast::Issue;
-pub use decl_type::Declared;
-pub use interpreter::{Budget, Fault};
-pub(crate) use library::time::duration_in_words;
+pub use decl_type::DeclType;
+pub use interpreter::{Budget, EvalError};
 
 pub use self::types::Type;
 use crate::json::Value;
 
-/// A name that an expression may use.
+/// A variable declaration.
 pub struct Variable<'a> {
     /// The name.
     pub name: &'a str,
-    /// What its values are like.
-    pub declared: &'a Arc<Declared>,
-    /// Whether it is an `optional` of such a value.
+    /// The type of its values.
+    pub decl_type: &'a Arc<DeclType>,
+    /// Whether the value is wrapped in an `optional`.
     pub is_optional: bool,
 }
 
-/// Why a text is not a program.
+/// An error from compiling an expression.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// Its syntax or its types are wrong.
+pub enum CompileError {
+    /// A syntax or type error.
     Compilation(String),
-    /// One of its constants cannot be made.
+    /// A constant in the expression cannot be evaluated.
     Instantiation(String),
 }
 
-/// An expression that is ready to run.
+/// A compiled expression.
 pub struct Program {
     plan: plan::Op,
-    /// For each variable: what it is like, whether it is optional, and whether it is used.
-    variables: Vec<(Arc<Declared>, bool, bool)>,
-    /// The type of its result.
-    pub result: Type,
-    /// What it costs at most.
-    pub estimate: u64,
-    /// The size of its regular expressions together.
-    pub(crate) patterns: u64,
+    /// For each variable: its type, whether it is optional, and whether it is referenced.
+    variables: Vec<(Arc<DeclType>, bool, bool)>,
+    /// The type of the result.
+    pub output_type: Type,
+    /// The estimated worst-case cost.
+    pub estimated_cost: u64,
+    /// The total size of its regular expressions.
+    pub(crate) pattern_size: u64,
 }
 
 impl Program {
-    /// Compiles an expression. Only one that `is_stored` may use the newest functions, so that the release before can read
-    /// all that is written.
+    /// Compiles an expression. The newest functions are only available if `is_stored` is set, so that the previous
+    /// release can compile every newly written expression.
     ///
     /// # Errors
     ///
-    /// If it is not a valid expression about these variables.
+    /// Fails if the expression is invalid for these variables.
     pub fn compile(
-        text: &str,
+        source: &str,
         variables: &[Variable<'_>],
         is_stored: bool,
-    ) -> Result<Self, Refusal> {
-        let refuse = |issues: Vec<Issue>| Refusal::Compilation(ast::report(text, issues));
-        let mut tree = parser::parse(text).map_err(|issue| refuse(vec![issue]))?;
-        let used = checker::check(&mut tree, variables, is_stored).map_err(refuse)?;
-        literals::check(&tree).map_err(refuse)?;
-        let (plan, patterns) = plan::plan(&tree).map_err(Refusal::Instantiation)?;
+    ) -> Result<Self, CompileError> {
+        let to_error =
+            |issues: Vec<Issue>| CompileError::Compilation(ast::format_issues(source, issues));
+        let mut expr = parser::parse(source).map_err(|issue| to_error(vec![issue]))?;
+        let used = checker::check(&mut expr, variables, is_stored).map_err(to_error)?;
+        literals::check(&expr).map_err(to_error)?;
+        let (plan, pattern_size) = plan::plan(&expr).map_err(CompileError::Instantiation)?;
         Ok(Self {
             plan,
-            estimate: estimate::estimate(&tree, variables),
+            estimated_cost: estimate::estimate(&expr, variables),
             variables: variables
                 .iter()
                 .zip(used)
-                .map(|(one, is_used)| (one.declared.clone(), one.is_optional, is_used))
+                .map(|(variable, is_used)| {
+                    (variable.decl_type.clone(), variable.is_optional, is_used)
+                })
                 .collect(),
-            result: tree.of,
-            patterns,
+            output_type: expr.ty,
+            pattern_size,
         })
     }
 
-    /// Whether it uses the variable with this number.
+    /// Returns whether the expression references the variable at this index.
     #[must_use]
     pub fn uses(&self, variable: usize) -> bool {
         self.variables
@@ -100,12 +102,13 @@ impl Program {
             .is_some_and(|(.., is_used)| *is_used)
     }
 
-    /// Runs it with a value for each variable, and takes its cost from the budget. Results that JSON does not have are text.
+    /// Evaluates the expression with a value for each variable, and charges its cost to the budget. Results that JSON
+    /// cannot represent are returned as strings.
     ///
     /// # Errors
     ///
-    /// If the expression fails, or costs too much.
-    pub fn run(&self, values: &[Option<&Value>], budget: &mut Budget) -> Result<Value, Fault> {
-        interpreter::run(&self.plan, &self.variables, values, budget)
+    /// Fails on a runtime error, or if a cost limit is exceeded.
+    pub fn eval(&self, values: &[Option<&Value>], budget: &mut Budget) -> Result<Value, EvalError> {
+        interpreter::eval(&self.plan, &self.variables, values, budget)
     }
 }

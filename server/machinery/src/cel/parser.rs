@@ -1,16 +1,16 @@
-//! Makes a tree of tokens.
+//! A recursive-descent parser from tokens to the AST.
 
 use super::ast::{Expr, Issue, Literal, Node, Selection};
-use super::lexer::{Token, scan};
+use super::lexer::{Token, tokenize};
 use super::macros;
 
-/// The most characters of an expression, and the most nodes that its macros may make of it.
-const LONGEST: usize = 100_000;
+/// The maximum number of characters in an expression, and of nodes that macro expansion may add.
+const MAX_EXPRESSION_SIZE: usize = 100_000;
 
-/// How deep an expression may be. All later steps rely on this when they call themselves.
-const DEEPEST: usize = 250;
+/// The maximum depth of an expression. It bounds the recursion of all later passes.
+const MAX_DEPTH: usize = 250;
 
-/// Words that are not names.
+/// Reserved words, which cannot be identifiers.
 pub(super) const RESERVED: [&str; 21] = [
     "true",
     "false",
@@ -35,8 +35,8 @@ pub(super) const RESERVED: [&str; 21] = [
     "while",
 ];
 
-/// Operators, from those that bind least.
-const LEVELS: [&[&str]; 5] = [
+/// Binary operators, from lowest to highest precedence.
+const PRECEDENCE: [&[&str]; 5] = [
     &["||"],
     &["&&"],
     &["==", "!=", "<", "<=", ">", ">=", "in"],
@@ -44,25 +44,27 @@ const LEVELS: [&[&str]; 5] = [
     &["*", "/", "%"],
 ];
 
-type Parsed = Result<Expr, Issue>;
+type ParseResult = Result<Expr, Issue>;
 
-pub(super) fn parse(text: &str) -> Parsed {
-    let size = text.chars().count();
-    if size > LONGEST {
+pub(super) fn parse(source: &str) -> ParseResult {
+    let size = source.chars().count();
+    if size > MAX_EXPRESSION_SIZE {
         return Err(Issue(
             0,
-            format!("expression code point size exceeds limit: size: {size}, limit {LONGEST}"),
+            format!(
+                "expression code point size exceeds limit: size: {size}, limit {MAX_EXPRESSION_SIZE}"
+            ),
         ));
     }
     let mut parser = Parser {
-        tokens: scan(text)?,
+        tokens: tokenize(source)?,
         next: 0,
         depth: 0,
         expanded: 0,
     };
-    let tree = parser.expression()?;
+    let expr = parser.expression()?;
     match parser.peek(0) {
-        Token::End => Ok(tree),
+        Token::End => Ok(expr),
         _ => Err(parser.expected("an operator or the end")),
     }
 }
@@ -71,22 +73,22 @@ struct Parser<'t> {
     tokens: Vec<(usize, Token<'t>)>,
     next: usize,
     depth: usize,
-    /// How many nodes macros have added.
+    /// The number of nodes added by macro expansion.
     expanded: usize,
 }
 
-fn too_deep(at: usize) -> Issue {
+fn too_deep(offset: usize) -> Issue {
     Issue(
-        at,
-        format!("expression recursion limit exceeded: {DEEPEST}"),
+        offset,
+        format!("expression recursion limit exceeded: {MAX_DEPTH}"),
     )
 }
 
-fn limited(tree: Expr) -> Parsed {
-    if tree.depth > DEEPEST {
-        Err(too_deep(tree.at))
+fn check_depth(expr: Expr) -> ParseResult {
+    if expr.depth > MAX_DEPTH {
+        Err(too_deep(expr.offset))
     } else {
-        Ok(tree)
+        Ok(expr)
     }
 }
 
@@ -97,18 +99,18 @@ impl<'t> Parser<'t> {
             .map_or(&Token::End, |(_, token)| token)
     }
 
-    fn at(&self) -> usize {
+    fn offset(&self) -> usize {
         self.tokens[self.next].0
     }
 
-    fn take(&mut self, sign: &'static str) -> bool {
-        let is_there = *self.peek(0) == Token::Sign(sign);
-        self.next += usize::from(is_there);
-        is_there
+    fn eat(&mut self, sign: &'static str) -> bool {
+        let found = *self.peek(0) == Token::Punct(sign);
+        self.next += usize::from(found);
+        found
     }
 
-    fn need(&mut self, sign: &'static str) -> Result<(), Issue> {
-        if self.take(sign) {
+    fn require(&mut self, sign: &'static str) -> Result<(), Issue> {
+        if self.eat(sign) {
             Ok(())
         } else {
             Err(self.expected(&format!("'{sign}'")))
@@ -116,83 +118,83 @@ impl<'t> Parser<'t> {
     }
 
     fn expected(&self, what: &str) -> Issue {
-        Issue(self.at(), format!("Syntax error: expected {what}"))
+        Issue(self.offset(), format!("Syntax error: expected {what}"))
     }
 
-    fn expression(&mut self) -> Parsed {
+    fn expression(&mut self) -> ParseResult {
         self.depth += 1;
-        if self.depth > DEEPEST {
-            return Err(too_deep(self.at()));
+        if self.depth > MAX_DEPTH {
+            return Err(too_deep(self.offset()));
         }
-        let mut tree = self.binary(0)?;
-        let at = self.at();
-        if self.take("?") {
+        let mut expr = self.binary(0)?;
+        let offset = self.offset();
+        if self.eat("?") {
             let then = self.binary(0)?;
-            self.need(":")?;
-            tree = Expr::call(at, "_?_:_", false, vec![tree, then, self.expression()?]);
+            self.require(":")?;
+            expr = Expr::call(offset, "_?_:_", false, vec![expr, then, self.expression()?]);
         }
         self.depth -= 1;
-        limited(tree)
+        check_depth(expr)
     }
 
-    /// Operators of this level, or of those that bind more.
-    fn binary(&mut self, least: usize) -> Parsed {
+    /// Parses binary operators of this precedence level or higher.
+    fn binary(&mut self, min_level: usize) -> ParseResult {
         let mut left = self.unary()?;
-        while let Token::Sign(sign) = *self.peek(0)
-            && let Some(level) = LEVELS
+        while let Token::Punct(sign) = *self.peek(0)
+            && let Some(level) = PRECEDENCE
                 .iter()
-                .position(|signs| signs.contains(&sign))
-                .filter(|level| *level >= least)
+                .position(|operators| operators.contains(&sign))
+                .filter(|level| *level >= min_level)
         {
             let name = if sign == "in" {
                 "@in".to_owned()
             } else {
                 format!("_{sign}_")
             };
-            let (mut terms, mut at) = (vec![(0, left)], self.at());
-            // Long rows of `&&` and `||` are common, so they do not make the tree deep.
-            while (level < 2 || terms.len() < 2) && self.take(sign) {
-                terms.push((at, self.binary(level + 1)?));
-                at = self.at();
+            let (mut terms, mut offset) = (vec![(0, left)], self.offset());
+            // Long chains of `&&` and `||` are common, so they are balanced to keep the tree shallow.
+            while (level < 2 || terms.len() < 2) && self.eat(sign) {
+                terms.push((offset, self.binary(level + 1)?));
+                offset = self.offset();
             }
-            left = limited(balanced(&name, terms))?;
+            left = check_depth(balanced(&name, terms))?;
         }
         Ok(left)
     }
 
-    fn unary(&mut self) -> Parsed {
-        let at = self.at();
+    fn unary(&mut self) -> ParseResult {
+        let offset = self.offset();
         let is_number = matches!(
             self.peek(1),
             Token::Int(_) | Token::Literal(Literal::Double(_))
         );
         let sign = match *self.peek(0) {
-            Token::Sign("!") => "!",
-            Token::Sign("-") if !is_number => "-",
+            Token::Punct("!") => "!",
+            Token::Punct("-") if !is_number => "-",
             _ => return self.member(),
         };
         let mut is_odd = false;
-        while self.take(sign) {
+        while self.eat(sign) {
             is_odd = !is_odd;
         }
         let operand = self.member()?;
         Ok(if is_odd {
-            Expr::call(at, &format!("{sign}_"), false, vec![operand])
+            Expr::call(offset, &format!("{sign}_"), false, vec![operand])
         } else {
             operand
         })
     }
 
-    fn member(&mut self) -> Parsed {
-        let mut tree = self.primary()?;
+    fn member(&mut self) -> ParseResult {
+        let mut expr = self.primary()?;
         loop {
-            let at = self.at();
-            if self.take("[") {
-                let name = if self.take("?") { "_[?_]" } else { "_[_]" };
-                tree = Expr::call(at, name, false, vec![tree, self.expression()?]);
-                self.need("]")?;
-            } else if self.take(".") {
-                let selection = if self.take("?") {
+            let offset = self.offset();
+            if self.eat("[") {
+                let name = if self.eat("?") { "_[?_]" } else { "_[_]" };
+                expr = Expr::call(offset, name, false, vec![expr, self.expression()?]);
+                self.require("]")?;
+            } else if self.eat(".") {
+                let selection = if self.eat("?") {
                     Selection::Optional
                 } else {
                     Selection::Plain
@@ -202,70 +204,70 @@ impl<'t> Parser<'t> {
                 };
                 let is_call = matches!(
                     (self.peek(0), self.peek(1), selection),
-                    (Token::Name(_), Token::Sign("("), Selection::Plain)
+                    (Token::Name(_), Token::Punct("("), Selection::Plain)
                 );
                 self.next += 1;
-                tree = if is_call {
-                    self.call(name, Some(tree))?
+                expr = if is_call {
+                    self.call(name, Some(expr))?
                 } else {
-                    Expr::new(at, Node::Select(name.to_owned(), selection), vec![tree])
+                    Expr::new(offset, Node::Select(name.to_owned(), selection), vec![expr])
                 };
-            } else if let (Token::Sign("{"), Some(name)) = (self.peek(0), tree.dotted()) {
-                // There are no messages of protobuf.
+            } else if let (Token::Punct("{"), Some(name)) = (self.peek(0), expr.qualified_name()) {
+                // Protobuf message construction is not supported.
                 return Err(Issue(
-                    at,
+                    offset,
                     format!("undeclared reference to '{name}' (in container '')"),
                 ));
             } else {
-                return Ok(tree);
+                return Ok(expr);
             }
-            tree = limited(tree)?;
+            expr = check_depth(expr)?;
         }
     }
 
-    fn call(&mut self, name: &str, target: Option<Expr>) -> Parsed {
-        let (at, has_target) = (self.at(), target.is_some());
-        let mut parts: Vec<Expr> = target.into_iter().collect();
-        self.need("(")?;
-        if !self.take(")") {
-            parts.push(self.expression()?);
-            while self.take(",") {
-                parts.push(self.expression()?);
+    fn call(&mut self, name: &str, target: Option<Expr>) -> ParseResult {
+        let (offset, has_target) = (self.offset(), target.is_some());
+        let mut children: Vec<Expr> = target.into_iter().collect();
+        self.require("(")?;
+        if !self.eat(")") {
+            children.push(self.expression()?);
+            while self.eat(",") {
+                children.push(self.expression()?);
             }
-            self.need(")")?;
+            self.require(")")?;
         }
-        let nodes = parts.iter().map(|part| part.nodes).sum();
-        let tree = macros::expand(at, name, has_target, parts)?;
-        self.expanded += tree.nodes.saturating_sub(nodes);
-        if self.expanded > LONGEST.min(self.tokens.len() * 64) {
+        let nodes = children.iter().map(|child| child.nodes).sum();
+        let expr = macros::expand(offset, name, has_target, children)?;
+        self.expanded += expr.nodes.saturating_sub(nodes);
+        if self.expanded > MAX_EXPRESSION_SIZE.min(self.tokens.len() * 64) {
             return Err(Issue(
-                at,
+                offset,
                 "the macros of this expression make it too large".to_owned(),
             ));
         }
-        Ok(tree)
+        Ok(expr)
     }
 
-    fn primary(&mut self) -> Parsed {
-        let at = self.at();
-        if self.take("(") {
+    fn primary(&mut self) -> ParseResult {
+        let offset = self.offset();
+        if self.eat("(") {
             let inner = self.expression()?;
-            return self.need(")").map(|()| inner);
-        } else if self.take("[") {
-            return self.collection(at, "]");
-        } else if self.take("{") {
-            return self.collection(at, "}");
+            return self.require(")").map(|()| inner);
+        } else if self.eat("[") {
+            return self.collection(offset, "]");
+        } else if self.eat("{") {
+            return self.collection(offset, "}");
         }
         let prefix = ["-", "."]
             .into_iter()
-            .find(|sign| self.take(sign))
+            .find(|sign| self.eat(sign))
             .unwrap_or_default();
         let node = match (prefix, self.peek(0).clone()) {
             ("" | "-", Token::Int(number)) => {
                 let number = i128::from(number) * if prefix == "-" { -1 } else { 1 };
                 Node::Literal(Literal::Int(
                     i64::try_from(number)
-                        .map_err(|_| Issue(at, "invalid int literal".to_owned()))?,
+                        .map_err(|_| Issue(offset, "invalid int literal".to_owned()))?,
                 ))
             }
             ("-", Token::Literal(Literal::Double(number))) => {
@@ -273,9 +275,9 @@ impl<'t> Parser<'t> {
             }
             ("", Token::Literal(literal)) => Node::Literal(literal),
             (_, Token::Name(name)) if RESERVED.contains(&name) => {
-                return Err(Issue(at, format!("reserved identifier: {name}")));
+                return Err(Issue(offset, format!("reserved identifier: {name}")));
             }
-            ("" | ".", Token::Name(name)) if *self.peek(1) == Token::Sign("(") => {
+            ("" | ".", Token::Name(name)) if *self.peek(1) == Token::Punct("(") => {
                 self.next += 1;
                 return self.call(name, None);
             }
@@ -283,36 +285,36 @@ impl<'t> Parser<'t> {
             _ => return Err(self.expected("a value")),
         };
         self.next += 1;
-        Ok(Expr::new(at, node, Vec::new()))
+        Ok(Expr::new(offset, node, Vec::new()))
     }
 
-    /// A list or a map.
-    fn collection(&mut self, at: usize, end: &'static str) -> Parsed {
-        let (mut parts, mut optional) = (Vec::new(), Vec::new());
-        let mut has_more = !self.take(",");
-        while has_more && *self.peek(0) != Token::Sign(end) {
-            optional.push(self.take("?"));
-            parts.push(self.expression()?);
+    /// Parses a list or map literal.
+    fn collection(&mut self, offset: usize, end: &'static str) -> ParseResult {
+        let (mut children, mut optional) = (Vec::new(), Vec::new());
+        let mut has_more = !self.eat(",");
+        while has_more && *self.peek(0) != Token::Punct(end) {
+            optional.push(self.eat("?"));
+            children.push(self.expression()?);
             if end == "}" {
-                self.need(":")?;
-                parts.push(self.expression()?);
+                self.require(":")?;
+                children.push(self.expression()?);
             }
-            has_more = self.take(",");
+            has_more = self.eat(",");
         }
-        self.need(end)?;
+        self.require(end)?;
         Ok(Expr::new(
-            at,
+            offset,
             if end == "}" {
                 Node::Map(optional)
             } else {
                 Node::List(optional)
             },
-            parts,
+            children,
         ))
     }
 }
 
-/// Joins terms by an operator. Each comes with the place of the operator before it.
+/// Joins terms into a balanced tree. Each term is paired with the offset of the operator before it.
 fn balanced(name: &str, mut terms: Vec<(usize, Expr)>) -> Expr {
     if terms.len() == 1 {
         return terms.remove(0).1;

@@ -1,14 +1,14 @@
-//! Makes of a checked tree what is run: rows of selections become one step, and what is constant is marked as free.
+//! Compiles a checked AST into an executable plan. Selection chains become one operation, and constants cost nothing.
 
 use super::ast::{Expr, Literal, Node, Selection};
-use super::cost::{LIST, MAP, Price};
+use super::cost::{CostModel, LIST_CREATE_COST, MAP_CREATE_COST};
 use super::interpreter;
 use super::interpreter::Budget;
 use super::library::Function;
-use crate::apiextensions::crd::pattern;
-use crate::apiextensions::{MOST_PATTERN_SIZE, Pattern};
+use crate::regexp;
+use crate::regexp::{MAX_PATTERN_SIZE, Pattern};
 
-/// Upstream computes these beforehand if their argument is constant.
+/// Upstream constant-folds these conversions.
 const CONVERSIONS: [&str; 10] = [
     "bool",
     "bytes",
@@ -27,26 +27,26 @@ pub(super) enum Op {
     Type(&'static str),
     Pattern(Box<Pattern>),
     Variable(usize),
-    /// A value, and the steps into it. `cost` is paid once, and 1 for each step.
+    /// A value followed by field or index qualifiers. Costs `cost` once, plus 1 per step.
     Path {
         start: Box<Op>,
         steps: Vec<Step>,
         cost: u64,
     },
-    If(Box<[Op; 3]>),
-    /// `||` if true ends it, `&&` if false does.
-    Logic(bool, Box<[Op; 2]>),
-    /// `or`, or `orValue` if true.
-    Otherwise(bool, Box<[Op; 2]>),
-    /// The first function that takes the arguments. Without a price it is free.
-    Call(Vec<&'static Function>, Vec<Op>, Option<Price>),
-    /// Items, or keys and values in turn; whether each has a `?`; the cost.
+    Conditional(Box<[Op; 3]>),
+    /// The flag is the short-circuit value: true for `||`, false for `&&`.
+    Logical(bool, Box<[Op; 2]>),
+    /// `orValue` if the flag is set, otherwise `or`.
+    OptionalOr(bool, Box<[Op; 2]>),
+    /// Calls the first candidate that accepts the arguments. Without a cost model, the call is free.
+    Call(Vec<&'static Function>, Vec<Op>, Option<CostModel>),
+    /// The elements (or alternating keys and values), their optional (`?`) flags, and the cost.
     List(Vec<Op>, Vec<bool>, u64),
     Map(Vec<Op>, Vec<bool>, u64),
-    /// A loop with this many variables. Its parts are those of [`Node::Fold`].
-    Fold(usize, Box<[Op; 5]>),
-    /// Adds a list, a map, or a key and its value to the result of the innermost loop.
-    Collect(Vec<Op>),
+    /// The number of iteration variables, and the operands as in [`Node::Comprehension`].
+    Comprehension(usize, Box<[Op; 5]>),
+    /// Appends a list, a map, or a key and value to the accumulator of the innermost comprehension.
+    Accumulate(Vec<Op>),
     Bind(Box<[Op; 2]>),
 }
 
@@ -64,8 +64,8 @@ impl Op {
         }
     }
 
-    /// Upstream charges nothing for the start of a path that is a branch or an index.
-    fn inside(mut self) -> Self {
+    /// Upstream does not charge the base cost of a path that is used as a conditional branch or an index.
+    fn without_base_cost(mut self) -> Self {
         if let Self::Path { cost, .. } = &mut self {
             *cost = 0;
         }
@@ -81,11 +81,11 @@ impl Op {
             {
                 (start, steps, cost)
             }
-            Self::If(_) => (Box::new(self), Vec::new(), 0),
+            Self::Conditional(_) => (Box::new(self), Vec::new(), 0),
             _ => (Box::new(self), Vec::new(), 1),
         };
         steps.push(Step {
-            key: key.inside(),
+            key: key.without_base_cost(),
             selection,
         });
         Self::Path {
@@ -100,133 +100,155 @@ impl Op {
     }
 }
 
-/// The plan, and the size of its patterns. Fails if a constant cannot be made.
-pub(super) fn plan(tree: &Expr) -> Result<(Op, u64), String> {
-    let mut planner = Planner { patterns: 0 };
-    Ok((planner.visit(tree)?, planner.patterns))
+/// Returns the plan and the total size of its regular expressions. Fails if a constant cannot be evaluated.
+pub(super) fn plan(expr: &Expr) -> Result<(Op, u64), String> {
+    let mut planner = Planner { pattern_size: 0 };
+    Ok((planner.visit(expr)?, planner.pattern_size))
 }
 
 struct Planner {
-    patterns: u64,
+    pattern_size: u64,
 }
 
-fn fixed<const COUNT: usize>(parts: Vec<Op>) -> Result<Box<[Op; COUNT]>, String> {
-    parts
+fn into_array<const COUNT: usize>(children: Vec<Op>) -> Result<Box<[Op; COUNT]>, String> {
+    children
         .try_into()
         .map_err(|_| "a call has the wrong number of arguments".to_owned())
 }
 
-/// Whether a constant is a number, a bool or text.
-fn is_simple(constant: &Expr) -> bool {
+/// Returns whether a constant is a number, bool or string.
+fn is_primitive(constant: &Expr) -> bool {
     match constant.function() {
-        "dyn" => is_simple(&constant.parts[0]),
+        "dyn" => is_primitive(&constant.children[0]),
         _ => matches!(
-            constant.of.parts().0,
+            constant.ty.decompose().0,
             "bool" | "int" | "uint" | "double" | "string"
         ),
     }
 }
 
-/// Makes the step of a loop add to its list or map in place, instead of making a longer one each time.
+/// Rewrites a comprehension step to append to its accumulator in place instead of copying it on each iteration.
 fn collect(step: &mut Op) {
     match step {
-        Op::If(parts) => collect(&mut parts[1]),
-        Op::Call(_, arguments, _) => *step = Op::Collect(arguments.split_off(1)),
+        Op::Conditional(children) => collect(&mut children[1]),
+        Op::Call(_, arguments, _) => *step = Op::Accumulate(arguments.split_off(1)),
         _ => {}
     }
 }
 
 impl Planner {
-    fn visit(&mut self, tree: &Expr) -> Result<Op, String> {
-        let mut parts = tree
-            .parts
+    fn visit(&mut self, expr: &Expr) -> Result<Op, String> {
+        let mut children = expr
+            .children
             .iter()
-            .map(|part| self.visit(part))
+            .map(|child| self.visit(child))
             .collect::<Result<Vec<_>, _>>()?;
-        let is_constant = parts.iter().all(Op::is_constant);
-        Ok(match (&tree.node, tree.function()) {
+        let is_constant = children.iter().all(Op::is_constant);
+        Ok(match (&expr.node, expr.function()) {
             (Node::Literal(literal), _) => Op::Literal(literal.clone()),
             (Node::Name(name), _) => return Err(format!("{name} was not checked")),
             (Node::TypeName(name), _) => Op::Type(name),
-            (Node::Variable(place), _) => Op::Path {
-                start: Box::new(Op::Variable(*place)),
+            (Node::Variable(slot), _) => Op::Path {
+                start: Box::new(Op::Variable(*slot)),
                 steps: Vec::new(),
                 cost: 1,
             },
-            (Node::Select(field, selection), _) => parts
+            (Node::Select(field, selection), _) => children
                 .remove(0)
-                .then(Op::Literal(Literal::Text(field.clone())), *selection),
-            (Node::List(optional), _) => {
-                Op::List(parts, optional.clone(), if is_constant { 0 } else { LIST })
-            }
-            (Node::Map(optional), _) => {
-                Op::Map(parts, optional.clone(), if is_constant { 0 } else { MAP })
-            }
-            (Node::Bind(_), _) => Op::Bind(fixed(parts)?),
-            (Node::Fold(names), _) => {
-                if matches!(parts[1], Op::List(..) | Op::Map(..)) {
-                    collect(&mut parts[3]);
+                .then(Op::Literal(Literal::Str(field.clone())), *selection),
+            (Node::List(optional), _) => Op::List(
+                children,
+                optional.clone(),
+                if is_constant { 0 } else { LIST_CREATE_COST },
+            ),
+            (Node::Map(optional), _) => Op::Map(
+                children,
+                optional.clone(),
+                if is_constant { 0 } else { MAP_CREATE_COST },
+            ),
+            (Node::Bind(_), _) => Op::Bind(into_array(children)?),
+            (Node::Comprehension(names), _) => {
+                if matches!(children[1], Op::List(..) | Op::Map(..)) {
+                    collect(&mut children[3]);
                 }
-                Op::Fold(names.len(), fixed(parts)?)
+                Op::Comprehension(names.len(), into_array(children)?)
             }
-            (_, "_[_]" | "_[?_]") if parts[1].is_constant() && !is_simple(&tree.parts[1]) => {
+            (_, "_[_]" | "_[?_]")
+                if children[1].is_constant() && !is_primitive(&expr.children[1]) =>
+            {
                 return Err(
                     "invalid qualifier type: an index must be a number, a bool or a string"
                         .to_owned(),
                 );
             }
-            (_, "_[_]") => parts.remove(0).then(parts.remove(0), Selection::Plain),
-            (_, "_[?_]") => parts.remove(0).then(parts.remove(0), Selection::Optional),
+            (_, "_[_]") => children
+                .remove(0)
+                .then(children.remove(0), Selection::Plain),
+            (_, "_[?_]") => children
+                .remove(0)
+                .then(children.remove(0), Selection::Optional),
             (_, "_?_:_") => {
-                let [condition, then, otherwise] = *fixed(parts)?;
-                Op::If(Box::new([condition, then.inside(), otherwise.inside()]))
+                let [condition, then, otherwise] = *into_array(children)?;
+                Op::Conditional(Box::new([
+                    condition,
+                    then.without_base_cost(),
+                    otherwise.without_base_cost(),
+                ]))
             }
-            (_, name @ ("_&&_" | "_||_")) => Op::Logic(name == "_||_", fixed(parts)?),
-            (_, name @ ("or" | "orValue")) => Op::Otherwise(name == "orValue", fixed(parts)?),
-            (Node::Call { meant, .. }, name) if is_constant && CONVERSIONS.contains(&name) => {
-                let call = Op::Call(meant.clone(), parts, None);
-                interpreter::run(&call, &[], &[], &mut Budget::default())
-                    .map_err(|fault| fault.to_string())?;
+            (_, name @ ("_&&_" | "_||_")) => Op::Logical(name == "_||_", into_array(children)?),
+            (_, name @ ("or" | "orValue")) => {
+                Op::OptionalOr(name == "orValue", into_array(children)?)
+            }
+            (Node::Call { candidates, .. }, name) if is_constant && CONVERSIONS.contains(&name) => {
+                let call = Op::Call(candidates.clone(), children, None);
+                interpreter::eval(&call, &[], &[], &mut Budget::default())
+                    .map_err(|error| error.to_string())?;
                 call
             }
-            (Node::Call { meant, .. }, _) => self.call(tree, meant, parts)?,
+            (Node::Call { candidates, .. }, _) => self.call(expr, candidates, children)?,
         })
     }
 
     fn call(
         &mut self,
-        tree: &Expr,
-        meant: &[&'static Function],
-        mut parts: Vec<Op>,
+        expr: &Expr,
+        candidates: &[&'static Function],
+        mut children: Vec<Op>,
     ) -> Result<Op, String> {
-        let price = match meant {
-            [first, others @ ..] if others.is_empty() || first.price.holds_for_all_overloads() => {
-                first.price
+        let cost_model = match candidates {
+            [first, others @ ..]
+                if others.is_empty() || first.cost_model.applies_to_all_overloads() =>
+            {
+                first.cost_model
             }
-            _ => Price::Unit,
+            _ => CostModel::Unit,
         };
         let mut is_free = false;
-        match (price, parts.get(1)) {
-            (Price::Matches | Price::Find, Some(Op::Literal(Literal::Text(text)))) => {
-                if let Some(why) = pattern::fault(text) {
-                    return Err(why);
+        match (cost_model, children.get(1)) {
+            (CostModel::Matches | CostModel::Find, Some(Op::Literal(Literal::Str(text)))) => {
+                if let Some(message) = regexp::syntax_error(text) {
+                    return Err(message);
                 }
-                let read = Pattern::read(text)
-                    .filter(|read| self.patterns + read.size <= MOST_PATTERN_SIZE);
+                let read = Pattern::parse(text)
+                    .filter(|read| self.pattern_size + read.size <= MAX_PATTERN_SIZE);
                 let read = read.ok_or("the regular expressions are too large")?;
-                self.patterns += read.size;
-                parts[1] = Op::Pattern(Box::new(read));
+                self.pattern_size += read.size;
+                children[1] = Op::Pattern(Box::new(read));
             }
-            (Price::In, Some(Op::List(items, _, 0))) if items.is_empty() => {
+            (CostModel::In, Some(Op::List(items, _, 0))) if items.is_empty() => {
                 return Ok(Op::Literal(Literal::Bool(false)));
             }
-            (Price::In, Some(Op::List(.., 0))) => {
-                is_free = tree.parts[1].parts.iter().all(is_simple);
+            (CostModel::In, Some(Op::List(.., 0))) => {
+                is_free = expr.children[1].children.iter().all(is_primitive);
             }
             _ => {}
         }
-        let mut meant = meant.to_vec();
-        meant.dedup_by(|one, other| std::ptr::eq(*one, *other));
-        Ok(Op::Call(meant, parts, (!is_free).then_some(price)))
+        let mut candidates = candidates.to_vec();
+        candidates.dedup_by(|lhs, rhs| std::ptr::eq(*lhs, *rhs));
+        Ok(Op::Call(
+            candidates,
+            children,
+            (!is_free).then_some(cost_model),
+        ))
     }
 }

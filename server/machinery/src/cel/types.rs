@@ -1,99 +1,104 @@
-//! The types of expressions, and how unknown ones are found out.
+//! CEL types, and type inference by unification.
 
 use std::fmt;
 use std::sync::Arc;
 
-use super::decl_type::Declared;
+use super::decl_type::DeclType;
 
 /// The type of an expression.
 #[derive(Clone, PartialEq)]
 pub enum Type {
-    /// Only known when the expression runs.
+    /// A type that is only known at runtime.
     Dyn,
-    /// Of an expression with an error. It fits everywhere, so that the error is told only once.
+    /// The type of an invalid expression. It is assignable to everything, so that each error is reported only once.
     Error,
-    /// Such as `int` or `net.IP`.
-    Plain(&'static str),
+    /// A type without parameters, such as `int` or `net.IP`.
+    Primitive(&'static str),
     /// `list`, `map`, `optional_type` or `type`, with its parameters.
-    Of(&'static str, Arc<[Type]>),
-    /// An object of a schema.
-    Object(Arc<Declared>),
-    /// Not known yet.
-    Unknown(usize),
+    Parameterized(&'static str, Arc<[Type]>),
+    /// An object type declared by a schema.
+    Object(Arc<DeclType>),
+    /// A type variable.
+    Var(usize),
 }
 
 impl Type {
     /// `bool`.
-    pub const BOOL: Self = Self::Plain("bool");
+    pub const BOOL: Self = Self::Primitive("bool");
     /// `string`.
-    pub const TEXT: Self = Self::Plain("string");
-    pub(super) const INT: Self = Self::Plain("int");
+    pub const STRING: Self = Self::Primitive("string");
+    pub(super) const INT: Self = Self::Primitive("int");
 
     pub(super) fn list(item: Self) -> Self {
-        Self::Of("list", [item].into())
+        Self::Parameterized("list", [item].into())
     }
 
     pub(super) fn map(key: Self, value: Self) -> Self {
-        Self::Of("map", [key, value].into())
+        Self::Parameterized("map", [key, value].into())
     }
 
     pub(super) fn optional(inner: Self) -> Self {
-        Self::Of("optional_type", [inner].into())
+        Self::Parameterized("optional_type", [inner].into())
     }
 
-    /// Its name, if it has one, and its parameters.
-    pub(super) fn parts(&self) -> (&'static str, &[Self]) {
+    /// Returns the type's name (empty if it has none) and its parameters.
+    pub(super) fn decompose(&self) -> (&'static str, &[Self]) {
         match self {
-            Self::Plain(name) => (name, &[]),
-            Self::Of(name, parameters) => (name, parameters),
+            Self::Primitive(name) => (name, &[]),
+            Self::Parameterized(name, parameters) => (name, parameters),
             _ => ("", &[]),
         }
     }
 
-    /// What is in it, if it is an optional.
-    pub(super) fn inside_optional(&self) -> Option<&Self> {
-        if let ("optional_type", [inner]) = self.parts() {
+    /// Returns the wrapped type of an optional.
+    pub(super) fn optional_inner(&self) -> Option<&Self> {
+        if let ("optional_type", [inner]) = self.decompose() {
             Some(inner)
         } else {
             None
         }
     }
 
-    /// The same with higher numbers for what is unknown.
-    pub(super) fn shifted(&self, by: usize) -> Self {
+    /// Returns the type with all type variables renumbered by an offset.
+    pub(super) fn shift_vars(&self, by: usize) -> Self {
         match self {
-            Self::Unknown(number) => Self::Unknown(number + by),
-            Self::Of(name, parameters) => {
-                Self::Of(name, parameters.iter().map(|one| one.shifted(by)).collect())
-            }
+            Self::Var(index) => Self::Var(index + by),
+            Self::Parameterized(name, parameters) => Self::Parameterized(
+                name,
+                parameters
+                    .iter()
+                    .map(|param| param.shift_vars(by))
+                    .collect(),
+            ),
             other => other.clone(),
         }
     }
 
-    fn may_be_null(&self) -> bool {
+    fn is_nullable(&self) -> bool {
         !matches!(
-            self.parts().0,
+            self.decompose().0,
             "bool" | "int" | "uint" | "double" | "string" | "bytes" | "list" | "map" | "type"
         )
     }
 
-    fn says_no_more_than(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::Dyn | Self::Unknown(_), _) | (Self::Of("type", _), Self::Of("type", _)) => true,
-            (Self::Of(name, ones), Self::Of(other, others)) => {
-                name == other
-                    && ones
+    fn is_at_least_as_general(&self, rhs: &Self) -> bool {
+        match (self, rhs) {
+            (Self::Dyn | Self::Var(_), _)
+            | (Self::Parameterized("type", _), Self::Parameterized("type", _)) => true,
+            (Self::Parameterized(name, lhs_params), Self::Parameterized(rhs, rhs_params)) => {
+                name == rhs
+                    && lhs_params
                         .iter()
-                        .zip(&**others)
-                        .all(|(one, other)| one.says_no_more_than(other))
+                        .zip(&**rhs_params)
+                        .all(|(lhs, rhs)| lhs.is_at_least_as_general(rhs))
             }
-            _ => self == other,
+            _ => self == rhs,
         }
     }
 
-    /// The one of two that says less.
-    pub(super) fn wider(&self, other: &Self) -> Self {
-        if self.says_no_more_than(other) {
+    /// Returns the more general of two types.
+    pub(super) fn most_general(&self, other: &Self) -> Self {
+        if self.is_at_least_as_general(other) {
             self
         } else {
             other
@@ -107,15 +112,17 @@ impl fmt::Display for Type {
         match self {
             Self::Dyn => out.write_str("dyn"),
             Self::Error => out.write_str("!error!"),
-            Self::Plain(name) => out.write_str(name),
-            Self::Of(name, parameters) => write!(out, "{name}({})", listed(parameters)),
+            Self::Primitive(name) => out.write_str(name),
+            Self::Parameterized(name, parameters) => {
+                write!(out, "{name}({})", join_types(parameters))
+            }
             Self::Object(_) => out.write_str("object"),
-            Self::Unknown(number) => write!(out, "_var{number}"),
+            Self::Var(index) => write!(out, "_var{index}"),
         }
     }
 }
 
-pub(super) fn listed(types: &[Type]) -> String {
+pub(super) fn join_types(types: &[Type]) -> String {
     types
         .iter()
         .map(Type::to_string)
@@ -123,125 +130,129 @@ pub(super) fn listed(types: &[Type]) -> String {
         .join(", ")
 }
 
-/// What has been found out about unknown types.
+/// The bindings of type variables.
 #[derive(Default)]
-pub(super) struct Solver {
-    known: Vec<Option<Type>>,
-    /// What the present attempt has replaced.
+pub(super) struct Substitutions {
+    bindings: Vec<Option<Type>>,
+    /// The undo log of the current unification.
     undo: Vec<(usize, Option<Type>)>,
-    /// Steps of the present question. A short expression can have a type that doubles again and again.
+    /// Steps taken by the current query. A short expression can have an exponentially large type.
     steps: usize,
-    pub(super) has_given_up: bool,
+    pub(super) limit_exceeded: bool,
 }
 
-impl Solver {
-    const MOST_STEPS: usize = 500;
+impl Substitutions {
+    const MAX_STEPS: usize = 500;
 
-    /// Makes unknown types, and returns the number of the first.
+    /// Allocates type variables and returns the index of the first.
     pub(super) fn fresh(&mut self, count: usize) -> usize {
-        self.known.resize(self.known.len() + count, None);
-        self.known.len() - count
+        self.bindings.resize(self.bindings.len() + count, None);
+        self.bindings.len() - count
     }
 
     fn step(&mut self) -> bool {
         self.steps += 1;
-        self.has_given_up |= self.steps > Self::MOST_STEPS;
-        !self.has_given_up
+        self.limit_exceeded |= self.steps > Self::MAX_STEPS;
+        !self.limit_exceeded
     }
 
-    /// Whether two types fit each other. What that takes of unknown types is known from then on.
-    pub(super) fn fits(&mut self, one: &Type, other: &Type) -> bool {
-        self.all_fit(std::slice::from_ref(one), std::slice::from_ref(other))
+    /// Returns whether two types unify. On success, the resulting bindings are kept.
+    pub(super) fn is_assignable(&mut self, lhs: &Type, rhs: &Type) -> bool {
+        self.all_assignable(std::slice::from_ref(lhs), std::slice::from_ref(rhs))
     }
 
-    pub(super) fn all_fit(&mut self, ones: &[Type], others: &[Type]) -> bool {
+    pub(super) fn all_assignable(&mut self, lhs_params: &[Type], rhs_params: &[Type]) -> bool {
         self.steps = 0;
-        let do_fit = ones
+        let is_assignable = lhs_params
             .iter()
-            .zip(others)
-            .all(|(one, other)| self.unify(one, other));
-        for (number, before) in self.undo.drain(..).rev().filter(|_| !do_fit) {
-            self.known[number] = before;
+            .zip(rhs_params)
+            .all(|(lhs, rhs)| self.unify(lhs, rhs));
+        for (index, before) in self.undo.drain(..).rev().filter(|_| !is_assignable) {
+            self.bindings[index] = before;
         }
-        do_fit
+        is_assignable
     }
 
-    fn unify(&mut self, one: &Type, other: &Type) -> bool {
-        if !self.step() || one == other {
+    fn unify(&mut self, lhs: &Type, rhs: &Type) -> bool {
+        if !self.step() || lhs == rhs {
             return true;
         }
-        if let Type::Unknown(number) = *other {
-            let (was_known, is_bound) = (self.known[number].is_some(), self.bind(number, one));
-            if is_bound || was_known {
+        if let Type::Var(index) = *rhs {
+            let (was_bound, is_bound) = (self.bindings[index].is_some(), self.bind(index, lhs));
+            if is_bound || was_bound {
                 return is_bound;
             }
         }
-        match (one, other) {
-            (Type::Unknown(number), _) => self.bind(*number, other),
+        match (lhs, rhs) {
+            (Type::Var(index), _) => self.bind(*index, rhs),
             (Type::Dyn | Type::Error, _)
             | (_, Type::Dyn | Type::Error)
-            | (Type::Of("type", _), Type::Of("type", _)) => true,
-            (Type::Plain("null"), rest) | (rest, Type::Plain("null")) => rest.may_be_null(),
-            (Type::Of(name, ones), Type::Of(other, others)) => {
-                name == other
-                    && ones
+            | (Type::Parameterized("type", _), Type::Parameterized("type", _)) => true,
+            (Type::Primitive("null"), rest) | (rest, Type::Primitive("null")) => rest.is_nullable(),
+            (Type::Parameterized(name, lhs_params), Type::Parameterized(rhs, rhs_params)) => {
+                name == rhs
+                    && lhs_params
                         .iter()
-                        .zip(&**others)
-                        .all(|(one, other)| self.unify(one, other))
+                        .zip(&**rhs_params)
+                        .all(|(lhs, rhs)| self.unify(lhs, rhs))
             }
             _ => false,
         }
     }
 
-    fn bind(&mut self, number: usize, to: &Type) -> bool {
-        let before = self.known[number].clone();
+    fn bind(&mut self, index: usize, to: &Type) -> bool {
+        let before = self.bindings[index].clone();
         let new = match &before {
             Some(before) if !self.unify(to, before) => return false,
-            Some(before) => to.wider(before),
+            Some(before) => to.most_general(before),
             None => to.clone(),
         };
-        if self.occurs(number, &new) {
+        if self.occurs(index, &new) {
             return before.is_some();
         }
-        self.undo.push((number, self.known[number].replace(new)));
+        self.undo.push((index, self.bindings[index].replace(new)));
         true
     }
 
-    fn occurs(&mut self, number: usize, within: &Type) -> bool {
+    fn occurs(&mut self, index: usize, within: &Type) -> bool {
         match within {
             _ if !self.step() => true,
-            Type::Unknown(other) => {
-                *other == number
-                    || self.known[*other]
+            Type::Var(other) => {
+                *other == index
+                    || self.bindings[*other]
                         .clone()
-                        .is_some_and(|known| self.occurs(number, &known))
+                        .is_some_and(|bindings| self.occurs(index, &bindings))
             }
-            _ => within.parts().1.iter().any(|one| self.occurs(number, one)),
+            _ => within
+                .decompose()
+                .1
+                .iter()
+                .any(|param| self.occurs(index, param)),
         }
     }
 
-    /// A type with all that is known. If it `is_final`, the rest is `dyn`.
-    pub(super) fn resolved(&mut self, of: &Type, is_final: bool) -> Type {
+    /// Applies the substitutions to a type. If `is_final`, unbound variables become `dyn`.
+    pub(super) fn resolved(&mut self, ty: &Type, is_final: bool) -> Type {
         self.steps = 0;
-        self.replace(of, is_final)
+        self.replace(ty, is_final)
     }
 
-    fn replace(&mut self, of: &Type, is_final: bool) -> Type {
-        match of {
+    fn replace(&mut self, ty: &Type, is_final: bool) -> Type {
+        match ty {
             _ if !self.step() => Type::Error,
-            Type::Unknown(number) => match self.known[*number].clone() {
-                Some(known) => self.replace(&known, is_final),
+            Type::Var(index) => match self.bindings[*index].clone() {
+                Some(bindings) => self.replace(&bindings, is_final),
                 None if is_final => Type::Dyn,
-                None => of.clone(),
+                None => ty.clone(),
             },
-            Type::Of(name, parameters) => Type::Of(
+            Type::Parameterized(name, parameters) => Type::Parameterized(
                 name,
                 parameters
                     .iter()
-                    .map(|one| self.replace(one, is_final))
+                    .map(|param| self.replace(param, is_final))
                     .collect(),
             ),
-            _ => of.clone(),
+            _ => ty.clone(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Values of a running expression. They borrow from the object and the program, and what is new lies in an arena.
+//! Runtime values. They borrow from the input object and the program; computed values live in an arena.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -7,15 +7,14 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
-use super::decl_type::{ANY, Declared, Shape, unescaped};
-use super::interpreter::{Fault, Meter, Outcome};
-use super::library::kubernetes::{Amount, Format, compare_versions};
-use super::library::time;
+use super::decl_type::{ANY, DeclType, Shape, unescape_field};
+use super::interpreter::{EvalError, EvalResult, Meter};
+use super::library::kubernetes::{Format, QuantityValue, compare_versions};
 use super::library::time::Time;
-use crate::apiextensions::Pattern;
 use crate::json::Value;
-use crate::meta::status::printed;
-use crate::scheme::schema::ListKind;
+use crate::meta::status::format_float;
+use crate::regexp::Pattern;
+use crate::scheme::schema::ListType;
 
 #[derive(Clone, Copy)]
 pub(super) enum Val<'a> {
@@ -24,7 +23,7 @@ pub(super) enum Val<'a> {
     Int(i64),
     Uint(u64),
     Double(f64),
-    Text(&'a str),
+    Str(&'a str),
     Bytes(&'a [u8]),
     /// Nanoseconds.
     Duration(i64),
@@ -33,78 +32,84 @@ pub(super) enum Val<'a> {
     List(List<'a>),
     Map(Map<'a>),
     Optional(Option<&'a Val<'a>>),
-    /// A literal text that is used as a regular expression.
+    /// A string literal precompiled as a regular expression.
     Pattern(&'a Pattern),
     Ip(IpAddr),
     Cidr(IpAddr, u8),
     Url(&'a str),
-    Quantity(&'a Amount),
+    Quantity(&'a QuantityValue),
     Semver(&'a str),
     Format(&'static Format),
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum List<'a> {
-    Json(&'a [Value], &'a Declared),
-    /// With the kind of the list that it was made from, if that is a set or has keys.
-    Made(&'a [Val<'a>], Option<&'a ListKind>),
+    Json(&'a [Value], &'a DeclType),
+    /// A computed list, with the list type of its source if that is `set` or `map`.
+    Owned(&'a [Val<'a>], Option<&'a ListType>),
 }
 
 #[derive(Clone, Copy)]
 pub(super) enum Map<'a> {
-    Json(&'a crate::json::Map, &'a Declared),
+    Json(&'a crate::json::Map, &'a DeclType),
     /// Sorted by [`Val::key`].
-    Made(&'a [(Val<'a>, Val<'a>)]),
+    Owned(&'a [(Val<'a>, Val<'a>)]),
 }
 
-/// A simple value as a key. Equal numbers of different types are one key.
+/// A value used as a map key. Equal numbers of different types are the same key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Key<'a> {
     Bool(bool),
-    Whole(i128),
-    Text(&'a str),
+    Integer(i128),
+    Str(&'a str),
     Other(String),
 }
 
 impl<'a> Val<'a> {
-    /// Reads JSON as its schema says.
-    pub(super) fn of(meter: &Meter<'a>, value: &'a Value, declared: &'a Declared) -> Outcome<'a> {
-        let wrong = |what: &str| Fault::from(format!("invalid data, expected {what}"));
-        Ok(match (value, &declared.shape) {
+    /// Converts JSON to a value of its declared type.
+    pub(super) fn from_json(
+        meter: &Meter<'a>,
+        value: &'a Value,
+        decl_type: &'a DeclType,
+    ) -> EvalResult<'a> {
+        let type_error = |what: &str| EvalError::from(format!("invalid data, expected {what}"));
+        Ok(match (value, &decl_type.shape) {
             (Value::Null, _) => Self::Null,
-            (Value::Bool(value), Shape::Plain("bool") | Shape::Any) => Self::Bool(*value),
-            (Value::String(text), Shape::Plain("string") | Shape::Any) => Self::Text(text),
-            (Value::Number(number), Shape::Plain("int") | Shape::Any) if number.is_i64() => {
+            (Value::Bool(value), Shape::Primitive("bool") | Shape::Any) => Self::Bool(*value),
+            (Value::String(text), Shape::Primitive("string") | Shape::Any) => Self::Str(text),
+            (Value::Number(number), Shape::Primitive("int") | Shape::Any) if number.is_i64() => {
                 Self::Int(number.as_i64().unwrap_or(0))
             }
-            (Value::Number(number), Shape::Plain("double") | Shape::Any) => {
+            (Value::Number(number), Shape::Primitive("double") | Shape::Any) => {
                 Self::Double(number.as_f64().unwrap_or(0.0))
             }
             (Value::Array(items), Shape::List(..) | Shape::Any) => {
-                Self::List(List::Json(items, declared))
+                Self::List(List::Json(items, decl_type))
             }
             (Value::Object(fields), Shape::Object(_) | Shape::Map(_) | Shape::Any) => {
-                Self::Map(Map::Json(fields, declared))
+                Self::Map(Map::Json(fields, decl_type))
             }
-            (Value::String(text), Shape::Plain(name)) => {
-                meter.work(text.len() / 4)?;
+            (Value::String(text), Shape::Primitive(name)) => {
+                meter.charge(text.len() / 4)?;
                 let read = match *name {
-                    "duration" => time::duration_in_words(text).map(Self::Duration),
-                    "timestamp" if text.len() == 10 => Time::read(&format!("{text}T00:00:00Z"))
-                        .ok()
-                        .map(Self::Time),
-                    "timestamp" => Time::read(text).ok().map(Self::Time),
+                    "duration" => crate::strfmt::parse_openapi_duration(text).map(Self::Duration),
+                    "timestamp" if text.len() == 10 => {
+                        Time::from_rfc3339(&format!("{text}T00:00:00Z"))
+                            .ok()
+                            .map(Self::Time)
+                    }
+                    "timestamp" => Time::from_rfc3339(text).ok().map(Self::Time),
                     "bytes" => match STANDARD.decode(text).or_else(|_| URL_SAFE.decode(text)) {
-                        Ok(bytes) => Some(Self::Bytes(meter.keep_all(&bytes)?)),
+                        Ok(bytes) => Some(Self::Bytes(meter.alloc_slice(&bytes)?)),
                         Err(_) => None,
                     },
                     _ => None,
                 };
-                read.ok_or_else(|| wrong(name))?
+                read.ok_or_else(|| type_error(name))?
             }
-            (_, Shape::Plain(name)) => return Err(wrong(name)),
-            (_, Shape::List(..)) => return Err(wrong("an array")),
-            _ => return Err(wrong("a map")),
+            (_, Shape::Primitive(name)) => return Err(type_error(name)),
+            (_, Shape::List(..)) => return Err(type_error("an array")),
+            _ => return Err(type_error("a map")),
         })
     }
 
@@ -119,7 +124,7 @@ impl<'a> Val<'a> {
             Self::Int(_) => "int",
             Self::Uint(_) => "uint",
             Self::Double(_) => "double",
-            Self::Text(_) | Self::Pattern(_) => "string",
+            Self::Str(_) | Self::Pattern(_) => "string",
             Self::Bytes(_) => "bytes",
             Self::Duration(_) => "google.protobuf.Duration",
             Self::Time(_) => "google.protobuf.Timestamp",
@@ -136,11 +141,11 @@ impl<'a> Val<'a> {
         }
     }
 
-    /// What `size` says, if it has one.
+    /// Returns the result of CEL's `size`, if the type has one.
     pub(super) fn size(self) -> Option<usize> {
         Some(match self {
-            Self::Text(text) => text.chars().count(),
-            Self::Pattern(pattern) => pattern.text.chars().count(),
+            Self::Str(text) => text.chars().count(),
+            Self::Pattern(pattern) => pattern.source.chars().count(),
             Self::Bytes(bytes) => bytes.len(),
             Self::List(list) => list.len(),
             Self::Map(map) => map.len(),
@@ -156,7 +161,7 @@ impl<'a> Val<'a> {
         })
     }
 
-    /// Itself, without any optionals around it.
+    /// Unwraps any nested optionals.
     fn innermost(mut self) -> Self {
         while let Self::Optional(Some(inner)) = self {
             self = *inner;
@@ -164,24 +169,24 @@ impl<'a> Val<'a> {
         self
     }
 
-    /// Its size for costs.
-    pub(super) fn weight(self) -> u64 {
+    /// Returns the size used in cost formulas.
+    pub(super) fn cost_size(self) -> u64 {
         self.innermost().size().unwrap_or(1) as u64
     }
 
-    /// How many bytes a function reads that looks at it.
-    pub(super) fn bytes(self) -> usize {
+    /// Returns the number of bytes that a function reads when it scans the value.
+    pub(super) fn byte_len(self) -> usize {
         match self.innermost() {
-            Self::Text(text) => text.len(),
-            // These are parsed each time.
+            Self::Str(text) => text.len(),
+            // These are parsed on every use.
             Self::Url(text) | Self::Semver(text) => 16 * text.len(),
             Self::Bytes(bytes) => bytes.len(),
             _ => 0,
         }
     }
 
-    /// As `string()` writes it; for values that have no such form, the name of the type.
-    pub(super) fn shown(self) -> String {
+    /// Formats the value like `string()`. Values without a string form yield their type name.
+    pub(super) fn display(self) -> String {
         match self {
             Self::Null => "null".to_owned(),
             Self::Bool(value) => value.to_string(),
@@ -190,8 +195,8 @@ impl<'a> Val<'a> {
             Self::Double(value) if value.is_infinite() => {
                 if value > 0.0 { "+Inf" } else { "-Inf" }.to_owned()
             }
-            Self::Double(value) => printed(value),
-            Self::Text(text) => text.to_owned(),
+            Self::Double(value) => format_float(value),
+            Self::Str(text) => text.to_owned(),
             Self::Type(name) => name.to_owned(),
             Self::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
             Self::Duration(nanos) => format!(
@@ -205,34 +210,34 @@ impl<'a> Val<'a> {
         }
     }
 
-    pub(super) fn to_json(self, meter: &Meter<'a>) -> Result<Value, Fault> {
-        meter.reserve(32 + self.bytes())?;
-        meter.deeper(|| match self {
+    pub(super) fn to_json(self, meter: &Meter<'a>) -> Result<Value, EvalError> {
+        meter.reserve(32 + self.byte_len())?;
+        meter.descend(|| match self {
             Self::Null | Self::Optional(None) => Ok(Value::Null),
             Self::Bool(value) => Ok(value.into()),
             Self::Int(value) => Ok(value.into()),
-            Self::Text(text) => Ok(text.into()),
+            Self::Str(text) => Ok(text.into()),
             Self::Optional(Some(inner)) => inner.to_json(meter),
             Self::List(list) => list.items(meter).map(|item| item?.to_json(meter)).collect(),
             Self::Map(map) => {
                 let entry = |(key, value): (Self, Self)| {
                     meter
-                        .reserve(key.bytes())
-                        .and_then(|()| Ok((key.shown(), value.to_json(meter)?)))
+                        .reserve(key.byte_len())
+                        .and_then(|()| Ok((key.display(), value.to_json(meter)?)))
                 };
                 map.entries(meter)?.into_iter().map(entry).collect()
             }
             Self::Bytes(bytes) => Ok(format!("bytes({})", STANDARD.encode(bytes)).into()),
-            _ => Ok(format!("{}({})", self.type_name(), self.shown()).into()),
+            _ => Ok(format!("{}({})", self.type_name(), self.display()).into()),
         })
     }
 
-    /// The number, if it is a whole one.
+    /// Returns the value as an integer if it is a number without a fractional part.
     #[expect(
         clippy::cast_possible_truncation,
-        reason = "it has no fraction, and fits"
+        reason = "the value is an integer within range"
     )]
-    fn whole(self) -> Option<i128> {
+    fn as_integer(self) -> Option<i128> {
         match self {
             Self::Int(value) => Some(value.into()),
             Self::Uint(value) => Some(value.into()),
@@ -243,21 +248,21 @@ impl<'a> Val<'a> {
         }
     }
 
-    fn key(self, meter: &Meter<'a>) -> Result<Key<'a>, Fault> {
-        meter.work(4 + self.bytes() / 16)?;
-        Ok(match (self, self.whole()) {
-            (_, Some(number)) => Key::Whole(number),
+    fn key(self, meter: &Meter<'a>) -> Result<Key<'a>, EvalError> {
+        meter.charge(4 + self.byte_len() / 16)?;
+        Ok(match (self, self.as_integer()) {
+            (_, Some(number)) => Key::Integer(number),
             (Self::Bool(value), _) => Key::Bool(value),
-            (Self::Text(text), _) => Key::Text(text),
+            (Self::Str(text), _) => Key::Str(text),
             (Self::Time(time), _) => Key::Other(time.nanos().to_string()),
             _ => Key::Other(self.to_json(meter)?.to_string()),
         })
     }
 
-    /// A field, an entry or an item; `None` if there is none.
-    pub(super) fn part(self, meter: &Meter<'a>, key: Self) -> Result<Option<Self>, Fault> {
-        meter.work(key.bytes() / 8)?;
-        match (self, key.whole()) {
+    /// Looks up a field, map entry or list element. Returns `None` if it does not exist.
+    pub(super) fn lookup(self, meter: &Meter<'a>, key: Self) -> Result<Option<Self>, EvalError> {
+        meter.charge(key.byte_len() / 8)?;
+        match (self, key.as_integer()) {
             (Self::Map(map), _) => map.find(meter, key),
             (Self::List(list), Some(index)) => usize::try_from(index)
                 .ok()
@@ -265,7 +270,7 @@ impl<'a> Val<'a> {
                 .map(|index| list.get(meter, index))
                 .transpose(),
             (Self::List(_), None) if matches!(key, Self::Double(_)) => {
-                Err(format!("unsupported index value {} in list", key.shown()).into())
+                Err(format!("unsupported index value {} in list", key.display()).into())
             }
             (Self::List(_), None) => {
                 Err(format!("unsupported index type '{}' in list", key.type_name()).into())
@@ -274,55 +279,53 @@ impl<'a> Val<'a> {
         }
     }
 
-    pub(super) fn compare(self, other: Self) -> Result<Ordering, Fault> {
-        let real = |one: f64, other: f64| {
-            one.partial_cmp(&other)
-                .ok_or(Fault::from("NaN values cannot be ordered"))
+    pub(super) fn compare(self, rhs: Self) -> Result<Ordering, EvalError> {
+        let compare_floats = |lhs: f64, rhs: f64| {
+            lhs.partial_cmp(&rhs)
+                .ok_or(EvalError::from("NaN values cannot be ordered"))
         };
-        Ok(match (self, other) {
-            (Self::Int(one), Self::Int(other)) | (Self::Duration(one), Self::Duration(other)) => {
-                one.cmp(&other)
+        Ok(match (self, rhs) {
+            (Self::Int(lhs), Self::Int(rhs)) | (Self::Duration(lhs), Self::Duration(rhs)) => {
+                lhs.cmp(&rhs)
             }
-            (Self::Text(one), Self::Text(other)) => one.cmp(other),
-            (Self::Bool(one), Self::Bool(other)) => one.cmp(&other),
-            (Self::Bytes(one), Self::Bytes(other)) => one.cmp(other),
-            (Self::Time(one), Self::Time(other)) => one.nanos().cmp(&other.nanos()),
+            (Self::Str(lhs), Self::Str(rhs)) => lhs.cmp(rhs),
+            (Self::Bool(lhs), Self::Bool(rhs)) => lhs.cmp(&rhs),
+            (Self::Bytes(lhs), Self::Bytes(rhs)) => lhs.cmp(rhs),
+            (Self::Time(lhs), Self::Time(rhs)) => lhs.nanos().cmp(&rhs.nanos()),
             (Self::Int(_) | Self::Uint(_), Self::Int(_) | Self::Uint(_)) => {
-                self.whole().cmp(&other.whole())
+                self.as_integer().cmp(&rhs.as_integer())
             }
-            (Self::Double(one), Self::Double(other)) => real(one, other)?,
-            (Self::Double(one), Self::Int(other)) => real(one, other as f64)?,
-            (Self::Double(one), Self::Uint(other)) => real(one, other as f64)?,
-            (Self::Int(_) | Self::Uint(_), Self::Double(_)) => other.compare(self)?.reverse(),
-            _ => return Err(Fault::NoOverload),
+            (Self::Double(lhs), Self::Double(rhs)) => compare_floats(lhs, rhs)?,
+            (Self::Double(lhs), Self::Int(rhs)) => compare_floats(lhs, rhs as f64)?,
+            (Self::Double(lhs), Self::Uint(rhs)) => compare_floats(lhs, rhs as f64)?,
+            (Self::Int(_) | Self::Uint(_), Self::Double(_)) => rhs.compare(self)?.reverse(),
+            _ => return Err(EvalError::NoOverload),
         })
     }
 
-    pub(super) fn equals(self, meter: &Meter<'a>, other: Self) -> Result<bool, Fault> {
-        meter.work(1 + self.bytes().min(other.bytes()) / 128)?;
-        Ok(match (self, other) {
+    pub(super) fn equals(self, meter: &Meter<'a>, rhs: Self) -> Result<bool, EvalError> {
+        meter.charge(1 + self.byte_len().min(rhs.byte_len()) / 128)?;
+        Ok(match (self, rhs) {
             (Self::Null, Self::Null) | (Self::Optional(None), Self::Optional(None)) => true,
-            (Self::Text(one), Self::Text(other)) | (Self::Url(one), Self::Url(other)) => {
-                one == other
+            (Self::Str(lhs), Self::Str(rhs)) | (Self::Url(lhs), Self::Url(rhs)) => lhs == rhs,
+            (Self::Type(lhs), Self::Type(rhs)) => lhs == rhs,
+            (Self::List(lhs), Self::List(rhs)) => {
+                lhs.len() == rhs.len() && meter.descend(|| lhs.equals(meter, rhs))?
             }
-            (Self::Type(one), Self::Type(other)) => one == other,
-            (Self::List(one), Self::List(other)) => {
-                one.len() == other.len() && meter.deeper(|| one.equals(meter, other))?
+            (Self::Map(lhs), Self::Map(rhs)) => {
+                lhs.len() == rhs.len() && meter.descend(|| lhs.equals(meter, rhs))?
             }
-            (Self::Map(one), Self::Map(other)) => {
-                one.len() == other.len() && meter.deeper(|| one.equals(meter, other))?
+            (Self::Optional(Some(lhs)), Self::Optional(Some(rhs))) => {
+                meter.descend(|| lhs.equals(meter, *rhs))?
             }
-            (Self::Optional(Some(one)), Self::Optional(Some(other))) => {
-                meter.deeper(|| one.equals(meter, *other))?
+            (Self::Ip(lhs), Self::Ip(rhs)) => lhs == rhs,
+            (Self::Cidr(lhs, bits), Self::Cidr(rhs, other_bits)) => {
+                (lhs, bits) == (rhs, other_bits)
             }
-            (Self::Ip(one), Self::Ip(other)) => one == other,
-            (Self::Cidr(one, bits), Self::Cidr(other, other_bits)) => {
-                (one, bits) == (other, other_bits)
-            }
-            (Self::Quantity(one), Self::Quantity(other)) => one.nanos == other.nanos,
-            (Self::Semver(one), Self::Semver(other)) => compare_versions(one, other).is_eq(),
-            (Self::Format(one), Self::Format(other)) => one.name == other.name,
-            _ => self.compare(other).is_ok_and(Ordering::is_eq),
+            (Self::Quantity(lhs), Self::Quantity(rhs)) => lhs.nanos == rhs.nanos,
+            (Self::Semver(lhs), Self::Semver(rhs)) => compare_versions(lhs, rhs).is_eq(),
+            (Self::Format(lhs), Self::Format(rhs)) => lhs.name == rhs.name,
+            _ => self.compare(rhs).is_ok_and(Ordering::is_eq),
         })
     }
 }
@@ -331,34 +334,37 @@ impl<'a> List<'a> {
     pub(super) fn len(self) -> usize {
         match self {
             Self::Json(items, _) => items.len(),
-            Self::Made(items, _) => items.len(),
+            Self::Owned(items, _) => items.len(),
         }
     }
 
-    pub(super) fn get(self, meter: &Meter<'a>, index: usize) -> Outcome<'a> {
-        meter.work(1)?;
+    pub(super) fn get(self, meter: &Meter<'a>, index: usize) -> EvalResult<'a> {
+        meter.charge(1)?;
         match self {
-            Self::Json(items, declared) => Val::of(
+            Self::Json(items, decl_type) => Val::from_json(
                 meter,
                 &items[index],
-                declared.inner().map_or(&ANY, |inner| inner),
+                decl_type.elem_type().map_or(&ANY, |inner| inner),
             ),
-            Self::Made(items, _) => Ok(items[index]),
+            Self::Owned(items, _) => Ok(items[index]),
         }
     }
 
-    pub(super) fn items(self, meter: &Meter<'a>) -> impl DoubleEndedIterator<Item = Outcome<'a>> {
+    pub(super) fn items(
+        self,
+        meter: &Meter<'a>,
+    ) -> impl DoubleEndedIterator<Item = EvalResult<'a>> {
         (0..self.len()).map(move |index| self.get(meter, index))
     }
 
-    /// The first of some places that has a value.
+    /// Returns the first of `indices` whose element equals `value`.
     pub(super) fn position(
         self,
         meter: &Meter<'a>,
         value: Val<'a>,
-        places: impl Iterator<Item = usize>,
-    ) -> Result<Option<usize>, Fault> {
-        for index in places {
+        indices: impl Iterator<Item = usize>,
+    ) -> Result<Option<usize>, EvalError> {
+        for index in indices {
             if self.get(meter, index)?.equals(meter, value)? {
                 return Ok(Some(index));
             }
@@ -366,123 +372,134 @@ impl<'a> List<'a> {
         Ok(None)
     }
 
-    pub(super) fn contains(self, meter: &Meter<'a>, value: Val<'a>) -> Result<bool, Fault> {
+    pub(super) fn contains(self, meter: &Meter<'a>, value: Val<'a>) -> Result<bool, EvalError> {
         Ok(self.position(meter, value, 0..self.len())?.is_some())
     }
 
-    /// Its kind, if the order of its items does not matter.
-    fn unordered(self) -> Option<&'a ListKind> {
+    /// Returns the list type if element order is irrelevant.
+    fn unordered(self) -> Option<&'a ListType> {
         match self {
             Self::Json(
                 _,
-                Declared {
+                DeclType {
                     shape: Shape::List(_, kind),
                     ..
                 },
-            ) if *kind != ListKind::Atomic => Some(kind),
+            ) if *kind != ListType::Atomic => Some(kind),
             Self::Json(..) => None,
-            Self::Made(_, kind) => kind,
+            Self::Owned(_, kind) => kind,
         }
     }
 
-    /// What tells an item from the others.
+    /// Returns the key that identifies an element of a `set` or `map` list.
     fn identity(
         meter: &Meter<'a>,
-        kind: &'a ListKind,
+        kind: &'a ListType,
         item: Val<'a>,
-    ) -> Result<Vec<Key<'a>>, Fault> {
-        let ListKind::Map(names) = kind else {
+    ) -> Result<Vec<Key<'a>>, EvalError> {
+        let ListType::Map(names) = kind else {
             return Ok(vec![item.key(meter)?]);
         };
         names
             .iter()
             .map(|name| {
-                item.part(meter, Val::Text(name))?
+                item.lookup(meter, Val::Str(name))?
                     .unwrap_or(Val::Null)
                     .key(meter)
             })
             .collect()
     }
 
-    fn places(
+    fn indices(
         self,
         meter: &Meter<'a>,
-        kind: &'a ListKind,
-    ) -> Result<HashMap<Vec<Key<'a>>, usize>, Fault> {
+        kind: &'a ListType,
+    ) -> Result<HashMap<Vec<Key<'a>>, usize>, EvalError> {
         self.items(meter)
             .zip(0..)
-            .map(|(item, place)| Ok((Self::identity(meter, kind, item?)?, place)))
+            .map(|(item, index)| Ok((Self::identity(meter, kind, item?)?, index)))
             .collect()
     }
 
-    fn equals(self, meter: &Meter<'a>, other: Self) -> Result<bool, Fault> {
+    fn equals(self, meter: &Meter<'a>, rhs: Self) -> Result<bool, EvalError> {
         let kind = self.unordered();
-        let places = kind
-            .map(|kind| self.places(meter, kind))
+        let indices = kind
+            .map(|kind| self.indices(meter, kind))
             .transpose()?
             .unwrap_or_default();
-        for (item, place) in other.items(meter).zip(0..) {
+        for (item, index) in rhs.items(meter).zip(0..) {
             let item = item?;
-            let place = match kind {
-                Some(kind) => places.get(&Self::identity(meter, kind, item)?).copied(),
-                None => Some(place),
+            let index = match kind {
+                Some(kind) => indices.get(&Self::identity(meter, kind, item)?).copied(),
+                None => Some(index),
             };
-            if self.position(meter, item, place.into_iter())?.is_none() {
+            if self.position(meter, item, index.into_iter())?.is_none() {
                 return Ok(false);
             }
         }
         kind.map_or(Ok(true), |kind| {
-            Ok(other.places(meter, kind)?.len() == places.len())
+            Ok(rhs.indices(meter, kind)?.len() == indices.len())
         })
     }
 
-    /// `+`. In a set or a list with keys, an item takes the place of its like.
-    pub(super) fn plus(self, meter: &Meter<'a>, other: Self) -> Outcome<'a> {
+    /// Implements `+`. In a `set` or `map` list, an element replaces the one with the same key.
+    pub(super) fn concat(self, meter: &Meter<'a>, rhs: Self) -> EvalResult<'a> {
         let Some(kind) = self.unordered() else {
-            return meter.list(self.items(meter).chain(other.items(meter)));
+            return meter.list(self.items(meter).chain(rhs.items(meter)));
         };
-        let mut places = self.places(meter, kind)?;
+        let mut indices = self.indices(meter, kind)?;
         let mut items = self.items(meter).collect::<Result<Vec<_>, _>>()?;
-        for item in other.items(meter) {
+        for item in rhs.items(meter) {
             let item = item?;
-            let place = *places
+            let index = *indices
                 .entry(Self::identity(meter, kind, item)?)
                 .or_insert(items.len());
-            items.resize(items.len().max(place + 1), item);
-            items[place] = item;
+            items.resize(items.len().max(index + 1), item);
+            items[index] = item;
         }
-        Ok(Val::List(Self::Made(meter.keep_all(&items)?, Some(kind))))
+        Ok(Val::List(Self::Owned(
+            meter.alloc_slice(&items)?,
+            Some(kind),
+        )))
     }
 }
 
 impl<'a> Map<'a> {
-    /// A map of keys and values in turn. If a key `may_repeat`, its last value counts.
-    pub(super) fn make(meter: &Meter<'a>, parts: &[Val<'a>], may_repeat: bool) -> Outcome<'a> {
+    /// Builds a map from alternating keys and values. If duplicate keys are allowed, the last value wins.
+    pub(super) fn from_pairs(
+        meter: &Meter<'a>,
+        pairs: &[Val<'a>],
+        allow_duplicates: bool,
+    ) -> EvalResult<'a> {
         let mut entries = std::collections::BTreeMap::new();
-        for [key, value] in parts.as_chunks().0 {
-            if entries.insert(key.key(meter)?, (*key, *value)).is_some() && !may_repeat {
-                return Err(format!("insert failed: key {} already exists", key.shown()).into());
+        for [key, value] in pairs.as_chunks().0 {
+            if entries.insert(key.key(meter)?, (*key, *value)).is_some() && !allow_duplicates {
+                return Err(format!("insert failed: key {} already exists", key.display()).into());
             }
         }
-        Ok(Val::Map(Self::Made(
-            meter.keep_all(&entries.into_values().collect::<Vec<_>>())?,
-        )))
+        Ok(Val::Map(Self::Owned(meter.alloc_slice(
+            &entries.into_values().collect::<Vec<_>>(),
+        )?)))
     }
 
     pub(super) fn len(self) -> usize {
         match self {
             Self::Json(fields, _) => fields.len(),
-            Self::Made(entries) => entries.len(),
+            Self::Owned(entries) => entries.len(),
         }
     }
 
-    pub(super) fn find(self, meter: &Meter<'a>, key: Val<'a>) -> Result<Option<Val<'a>>, Fault> {
+    pub(super) fn find(
+        self,
+        meter: &Meter<'a>,
+        key: Val<'a>,
+    ) -> Result<Option<Val<'a>>, EvalError> {
         let found = match (self, key) {
-            (Self::Made(mut entries), _) => {
-                let wanted = key.key(meter)?;
+            (Self::Owned(mut entries), _) => {
+                let expected = key.key(meter)?;
                 while let (before, [(key, value), after @ ..]) = entries.split_at(entries.len() / 2)
                 {
-                    entries = match wanted.cmp(&key.key(meter)?) {
+                    entries = match expected.cmp(&key.key(meter)?) {
                         Ordering::Less => before,
                         Ordering::Equal => return Ok(Some(*value)),
                         Ordering::Greater => after,
@@ -493,51 +510,51 @@ impl<'a> Map<'a> {
             (
                 Self::Json(
                     fields,
-                    Declared {
-                        shape: Shape::Object(known),
+                    DeclType {
+                        shape: Shape::Object(declared_fields),
                         ..
                     },
                 ),
-                Val::Text(name),
+                Val::Str(name),
             ) => {
-                let name = unescaped(name);
+                let name = unescape_field(name);
                 fields
                     .get(&name)
                     .filter(|value| !value.is_null())
-                    .and_then(|value| Some((value, &**known.get(&*name)?)))
+                    .and_then(|value| Some((value, &**declared_fields.get(&*name)?)))
             }
-            (Self::Json(fields, declared), Val::Text(name)) => fields
+            (Self::Json(fields, decl_type), Val::Str(name)) => fields
                 .get(name)
-                .map(|value| (value, declared.inner().map_or(&ANY, |inner| inner))),
-            _ => return Err(Fault::NoOverload),
+                .map(|value| (value, decl_type.elem_type().map_or(&ANY, |inner| inner))),
+            _ => return Err(EvalError::NoOverload),
         };
         found
-            .map(|(value, declared)| Val::of(meter, value, declared))
+            .map(|(value, decl_type)| Val::from_json(meter, value, decl_type))
             .transpose()
     }
 
-    /// All entries in the order of their keys, also fields that the schema does not have.
-    pub(super) fn entries(self, meter: &Meter<'a>) -> Result<Vec<(Val<'a>, Val<'a>)>, Fault> {
-        meter.work(2 * self.len())?;
-        let (fields, declared) = match self {
-            Self::Made(entries) => return Ok(entries.to_vec()),
-            Self::Json(fields, declared) => (fields, declared),
+    /// Returns all entries in key order, including fields that the schema does not declare.
+    pub(super) fn entries(self, meter: &Meter<'a>) -> Result<Vec<(Val<'a>, Val<'a>)>, EvalError> {
+        meter.charge(2 * self.len())?;
+        let (fields, decl_type) = match self {
+            Self::Owned(entries) => return Ok(entries.to_vec()),
+            Self::Json(fields, decl_type) => (fields, decl_type),
         };
-        let of = |name: &str| {
-            declared
+        let type_of = |name: &str| {
+            decl_type
                 .field(name)
-                .or(declared.inner())
+                .or(decl_type.elem_type())
                 .map_or(&ANY, |inner| inner)
         };
         fields
             .iter()
-            .map(|(name, value)| Ok((Val::Text(name), Val::of(meter, value, of(name))?)))
+            .map(|(name, value)| Ok((Val::Str(name), Val::from_json(meter, value, type_of(name))?)))
             .collect()
     }
 
-    fn equals(self, meter: &Meter<'a>, other: Self) -> Result<bool, Fault> {
+    fn equals(self, meter: &Meter<'a>, rhs: Self) -> Result<bool, EvalError> {
         for ((key, value), (other_key, other_value)) in
-            self.entries(meter)?.into_iter().zip(other.entries(meter)?)
+            self.entries(meter)?.into_iter().zip(rhs.entries(meter)?)
         {
             if !key.equals(meter, other_key)? || !value.equals(meter, other_value)? {
                 return Ok(false);

@@ -1,124 +1,129 @@
-//! Server-side apply: merge, remove what the writer has given up, and refuse changes to the fields of others.
+//! Server-side apply: merges the configuration, prunes the fields that the manager no longer applies, and detects
+//! conflicts.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::entries::{Entries, Entry, Operation};
-use super::set::Set;
+use super::fieldpath::Set;
+use super::managed_fields::{Entries, Entry, Operation};
 use super::table::TABLE;
-use super::typed::{MOST_TOLD, Type};
+use super::typed::{MAX_ERROR_BYTES, Type};
 use super::versions::Version;
-use super::walk::{Comparer, fields, merge, with_ways, without};
-use super::{Differences, Halt, UNOWNED, Writer};
+use super::walk::{Comparer, fields, merge, with_named_ancestors, without};
+use super::{Differences, FieldManager, FieldManagerError, UNTRACKED};
 use crate::apiextensions;
 use crate::json::Value;
-use crate::meta::status::{Reason, Status, escaped_as_go};
-use crate::scheme::schema::Schemas;
+use crate::meta::status::{Reason, Status, escape_html};
+use crate::scheme::schema::Models;
 use crate::serializer::decode;
 
-/// Where `kubectl apply` without `--server-side` notes what it has applied.
+/// The annotation in which client-side `kubectl apply` records its configuration.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
-/// The most bytes that the annotations of an object may have.
-const ANNOTATIONS: usize = 256 * 1024;
+/// The maximum total size of an object's annotations.
+const MAX_ANNOTATION_BYTES: usize = 256 * 1024;
 
-/// Here the nulls are in the values, since it matters whether an applied value has them.
-const EXACTLY: Comparer = Comparer {
+/// Compares values with explicit nulls, because it matters whether an applied value has them.
+const EXACT_COMPARER: Comparer = Comparer {
     implies_nulls: false,
-    skips_stamps: false,
+    ignores_system_fields: false,
 };
 
-/// Whether a writer may give up fields that it has applied before. If so, its last entry is open.
-fn gives_up(last: &mut Entry<'_>, mine: &Entry<'_>, others: &Entries<'_>) -> bool {
-    let is_like_mine = |entry: &Entry<'_>| entry.api_version == mine.api_version;
-    let is_one_version = is_like_mine(last) && others.0.iter().all(is_like_mine);
-    // Most applies name the same fields as the last one.
-    if is_one_version && !last.unread.is_empty() && last.unread == mine.unread {
+/// Returns whether a manager may have dropped fields that it applied before. If so, its last entry has been parsed.
+fn may_drop_fields(last: &mut Entry<'_>, current: &Entry<'_>, others: &Entries<'_>) -> bool {
+    let has_same_version = |entry: &Entry<'_>| entry.api_version == current.api_version;
+    let is_one_version = has_same_version(last) && others.0.iter().all(has_same_version);
+    // Most applies have the same fields as the previous one.
+    if is_one_version && !last.raw_fields.is_empty() && last.raw_fields == current.raw_fields {
         return false;
     }
-    last.open();
-    !is_one_version || !mine.fields.contains(&last.fields)
+    last.parse_fields();
+    !is_one_version || !current.fields.contains(&last.fields)
 }
 
-impl<'a> Writer<'a> {
-    /// The object and its owners after an apply. The object lacks its defaults.
+impl<'a> FieldManager<'a> {
+    /// Returns the object and its `managedFields` after an apply. The object is not defaulted.
     ///
     /// # Errors
     ///
-    /// If the applied object does not fit the kind, if it changes fields of others without force, or if a webhook must be
-    /// asked first.
+    /// Fails if the configuration does not match the schema, if it conflicts with another manager and is not forced, or
+    /// if the conversion webhook must be called first.
     pub fn apply(
         &self,
         old: Option<&'a Value>,
         applied: &'a Value,
-        owners: &'a str,
+        managed_fields: &'a str,
         is_forced: bool,
-    ) -> Result<(Value, String), Halt> {
-        let version = self.check(applied).map_err(Halt::Refused)?;
+    ) -> Result<(Value, String), FieldManagerError> {
+        let version = self.check(applied).map_err(FieldManagerError::Rejected)?;
         let root = version.root();
-        let mut text = String::with_capacity(owners.len());
-        let mut entries = Entries::glance(owners);
+        let mut text = String::with_capacity(managed_fields.len());
+        let mut entries = Entries::parse_lazy(managed_fields);
         if let Some(old) = old.filter(|_| entries.0.is_empty()) {
             let before = Self {
                 manager: "before-first-apply",
                 ..*self
             };
-            entries = before.note(&self.empty(), old, entries)?;
+            entries = before.track_update(&self.empty(), old, entries)?;
         }
-        self.follow_kind(&mut entries, false);
+        self.reconcile_with_resource(&mut entries, false);
         let mut live = old.map_or_else(|| Cow::Owned(self.empty()), Cow::Borrowed);
-        if self.kind.custom.is_none() && root.lacks_nulls(&live) {
+        if self.resource.custom.is_none() && root.lacks_nulls(&live) {
             root.add_nulls(live.to_mut());
         }
         let mut new = Value::clone(&live);
         merge(root, &mut new, applied);
 
-        let mut mine = self.entry(Operation::Apply, applied);
-        mine.fields = fields(root, applied);
-        TABLE.reset(self.kind, self.subresource, &mut mine.fields);
-        let unowned = mine.fields.common(&UNOWNED);
-        mine.fields.remove(&UNOWNED);
-        if !mine.fields.is_empty() {
-            mine.fields.write(&mut text);
-            mine.unread = &text;
+        let mut current = self.entry(Operation::Apply, applied);
+        current.fields = fields(root, applied);
+        TABLE.reset(self.resource, self.subresource, &mut current.fields);
+        let untracked = current.fields.intersection(&UNTRACKED);
+        current.fields.remove(&UNTRACKED);
+        if !current.fields.is_empty() {
+            current.fields.write(&mut text);
+            current.raw_fields = &text;
         }
-        let mut last = entries.take(&mine);
+        let mut last = entries.take(&current);
         if let Some(last) = &mut last
-            && gives_up(last, &mine, &entries)
+            && may_drop_fields(last, &current, &entries)
         {
-            let mut whole = mine.clone();
-            whole.fields.add(unowned);
+            let mut whole = current.clone();
+            whole.fields.add(untracked);
             new = self.prune(new, version, last, &whole, &mut entries)?;
         }
-        let differences = self.differences(EXACTLY, (&live, &new), &mine, &entries)?;
-        differences.open(&mut entries, &mine);
+        let differences = self.differences(EXACT_COMPARER, (&live, &new), &current, &entries)?;
+        differences.parse_fields(&mut entries, &current);
         if !is_forced {
             self.check_conflicts(root, &live, &differences, &entries)
-                .map_err(Halt::Refused)?;
+                .map_err(FieldManagerError::Rejected)?;
         }
-        differences.take_from(&mut entries);
+        differences.remove_changed_fields(&mut entries);
         if differences.0.is_empty() {
-            mine.time = last.map(|last| last.time).unwrap_or_default();
+            current.time = last.map(|last| last.time).unwrap_or_default();
         }
-        entries.0.push(mine);
+        entries.0.push(current);
 
         let mut new = self.conform(new).map_err(|error| {
-            let why = error.message.split_once(": ").map_or("", |(_, why)| why);
+            let message = error
+                .message
+                .split_once(": ")
+                .map_or("", |(_, message)| message);
             let message = format!(
-                "failed to convert new object ({}) to proper version: {why}",
-                named(applied)
+                "failed to convert new object ({}) to proper version: {message}",
+                describe_object(applied)
             );
-            Halt::Refused(Status::new(Reason::Unknown, message))
+            FieldManagerError::Rejected(Status::new(Reason::Unknown, message))
         })?;
         if self.last_applied(&new).is_some() {
-            note_last_applied(&mut new, applied);
+            update_last_applied(&mut new, applied);
         }
         Ok((new, entries.write()))
     }
 
     fn check(&self, applied: &Value) -> Result<Version<'a>, Status> {
-        let api_version = self.kind.api_version();
-        let is_of_kind = applied["apiVersion"] == api_version && applied["kind"] == self.kind.kind;
+        let api_version = self.resource.api_version();
+        let is_of_kind =
+            applied["apiVersion"] == api_version && applied["kind"] == self.resource.kind;
         let Some(version) = self.version(&api_version).filter(|_| is_of_kind) else {
             return Err(Status::bad_request(format!(
                 "invalid object type: {}",
@@ -128,73 +133,81 @@ impl<'a> Writer<'a> {
         if applied["metadata"]["managedFields"].is_array() {
             return Err(Status::bad_request("metadata.managedFields must be nil"));
         }
-        version.root().check(applied).map_err(|why| {
+        version.root().check(applied).map_err(|message| {
             Status::new(
                 Reason::Unknown,
                 format!(
-                    "failed to create typed patch object ({}): {why}",
-                    named(applied)
+                    "failed to create typed patch object ({}): {message}",
+                    describe_object(applied)
                 ),
             )
         })?;
         Ok(version)
     }
 
-    /// Reads the result as an object of its kind.
+    /// Decodes the result as an object of its resource.
     fn conform(&self, object: Value) -> Result<Value, Status> {
-        Ok(match (&self.kind.custom, self.kind.schema) {
-            (Some(known), _) => apiextensions::conform_applied(known, object)?,
-            (None, Some(definition)) => {
-                decode::restore(object, Schemas::builtin(), definition)?.value
+        Ok(match (&self.resource.custom, self.resource.schema) {
+            (Some(crd), _) => apiextensions::coerce_applied(crd, object)?,
+            (None, Some(model)) => {
+                decode::from_unstructured(object, Models::builtin(), model)?.value
             }
             (None, None) => object,
         })
     }
 
-    /// Removes what the writer has applied before, does not apply now, and nobody else owns.
+    /// Removes the fields that the manager applied before, no longer applies, and that no other manager has.
     fn prune(
         &self,
         merged: Value,
         version: Version<'_>,
         last: &Entry<'_>,
-        mine: &Entry<'_>,
+        current: &Entry<'_>,
         others: &mut Entries<'_>,
-    ) -> Result<Value, Halt> {
-        let Some(former) = self.version(&last.api_version) else {
+    ) -> Result<Value, FieldManagerError> {
+        let Some(last_version) = self.version(&last.api_version) else {
             return Ok(merged);
         };
-        others.open();
-        let present = |of: Type<'_>, value: &Value| with_ways(of, fields(of, value));
-        let merged = self.convert(&merged, former)?;
-        let given_up = with_ways(former.root(), last.fields.clone());
-        let mut rest = without(former.root(), &merged, &given_up);
+        others.parse_fields();
+        let present_fields =
+            |ty: Type<'_>, value: &Value| with_named_ancestors(ty, fields(ty, value));
+        let merged = self.convert(&merged, last_version)?;
+        let previously_applied = with_named_ancestors(last_version.root(), last.fields.clone());
+        let mut rest = without(last_version.root(), &merged, &previously_applied);
 
-        // What anybody owns comes back, version by version.
-        let mut owned: BTreeMap<(bool, &str), Set> = BTreeMap::new();
-        for entry in others.0.iter().chain([mine]) {
-            let of_version =
-                owned.entry((entry.api_version != last.api_version, &entry.api_version));
-            of_version
+        // Add back the fields that any manager has, version by version.
+        let mut managed: BTreeMap<(bool, &str), Set> = BTreeMap::new();
+        for entry in others.0.iter().chain([current]) {
+            let version_fields =
+                managed.entry((entry.api_version != last.api_version, &entry.api_version));
+            version_fields
                 .or_default()
-                .below
-                .extend_from_slice(&entry.fields.below);
+                .children
+                .extend_from_slice(&entry.fields.children);
         }
-        for ((_, api_version), mut owned) in owned {
+        for ((_, api_version), mut managed) in managed {
             let Some(version) = self.version(api_version) else {
                 continue;
             };
             let (root, whole) = (version.root(), self.convert(&merged, version)?);
-            owned.sort();
-            let mut gone = present(root, &whole);
-            gone.remove(&present(root, &*self.convert(&rest, version)?));
-            gone.remove(&with_ways(root, owned));
-            rest = without(root, &whole, &gone);
+            managed.sort();
+            let mut removed = present_fields(root, &whole);
+            removed.remove(&present_fields(root, &*self.convert(&rest, version)?));
+            removed.remove(&with_named_ancestors(root, managed));
+            rest = without(root, &whole, &removed);
         }
 
-        // So does what the writer never had.
-        let mut gone = present(former.root(), &merged);
-        gone.remove(&present(former.root(), &*self.convert(&rest, former)?));
-        let pruned = without(former.root(), &merged, &gone.common(&given_up));
+        // Add back the fields that this manager never had.
+        let mut removed = present_fields(last_version.root(), &merged);
+        removed.remove(&present_fields(
+            last_version.root(),
+            &*self.convert(&rest, last_version)?,
+        ));
+        let pruned = without(
+            last_version.root(),
+            &merged,
+            &removed.intersection(&previously_applied),
+        );
         Ok(self.convert(&pruned, version)?.into_owned())
     }
 
@@ -206,21 +219,21 @@ impl<'a> Writer<'a> {
         entries: &Entries<'_>,
     ) -> Result<(), Status> {
         let mut conflicts = Vec::new();
-        let mut own = None;
+        let mut client_side_fields = None;
         for entry in &entries.0 {
-            let Some(changes) = differences.seen_by(entry) else {
+            let Some(changes) = differences.for_entry(entry) else {
                 continue;
             };
-            let mut taken = entry.fields.common(&changes.written);
-            if !taken.is_empty() {
-                taken.remove(
-                    own.get_or_insert_with(|| {
+            let mut conflicting = entry.fields.intersection(&changes.written);
+            if !conflicting.is_empty() {
+                conflicting.remove(
+                    client_side_fields.get_or_insert_with(|| {
                         self.applied_by_client(root, live).unwrap_or_default()
                     }),
                 );
             }
-            if !taken.is_empty() {
-                conflicts.push((entry.shown(), taken));
+            if !conflicting.is_empty() {
+                conflicts.push((entry.describe(), conflicting));
             }
         }
         if conflicts.is_empty() {
@@ -230,13 +243,14 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// What kubectl has noted in an object, if kubectl is the writer.
+    /// Returns the last-applied annotation, if the manager is kubectl.
     fn last_applied<'v>(&self, object: &'v Value) -> Option<&'v str> {
         let text = object["metadata"]["annotations"][LAST_APPLIED].as_str();
         text.filter(|text| self.manager == "kubectl" && !text.is_empty())
     }
 
-    /// The fields that are still as `kubectl apply` without `--server-side` wrote them. kubectl may take these over.
+    /// Returns the fields that are unchanged since a client-side `kubectl apply`. kubectl may take them without a
+    /// conflict.
     fn applied_by_client(&self, root: Type<'_>, live: &Value) -> Option<Set> {
         let applied: Value = serde_json::from_str(self.last_applied(live)?).ok()?;
         if applied["apiVersion"] != live["apiVersion"]
@@ -246,15 +260,15 @@ impl<'a> Writer<'a> {
             return None;
         }
         let mut set = fields(root, &applied);
-        let changes = EXACTLY.compare(root, Some(&applied), Some(live));
+        let changes = EXACT_COMPARER.compare(root, Some(&applied), Some(live));
         set.remove(&changes.written);
         set.remove(&changes.removed);
         Some(set)
     }
 }
 
-/// Keeps kubectl's note up to date, so that people can go back to `kubectl apply` without `--server-side`.
-fn note_last_applied(object: &mut Value, applied: &Value) {
+/// Keeps the last-applied annotation up to date, so that users can return to client-side apply.
+fn update_last_applied(object: &mut Value, applied: &Value) {
     let mut applied = applied.clone();
     if let Some(Value::Object(annotations)) = applied.pointer_mut("/metadata/annotations") {
         annotations.remove(LAST_APPLIED);
@@ -262,26 +276,26 @@ fn note_last_applied(object: &mut Value, applied: &Value) {
     let Some(Value::Object(annotations)) = object.pointer_mut("/metadata/annotations") else {
         return;
     };
-    let text = escaped_as_go(&format!("{applied}\n"));
+    let text = escape_html(&format!("{applied}\n"));
     annotations.insert(LAST_APPLIED, text.into());
     let sizes = annotations
         .iter()
         .map(|(name, text)| name.len() + text.as_str().map_or(0, str::len));
-    if sizes.sum::<usize>() > ANNOTATIONS {
+    if sizes.sum::<usize>() > MAX_ANNOTATION_BYTES {
         annotations.remove(LAST_APPLIED);
     }
 }
 
-/// The error for fields that others own.
+/// Returns the error for conflicts with other managers.
 fn conflict(conflicts: &[(String, Set)]) -> Status {
     let (mut count, mut lines, mut causes) = (0, String::new(), Vec::new());
-    for (owner, set) in conflicts {
-        lines += &format!("\nconflicts with {owner}:");
+    for (manager, set) in conflicts {
+        lines += &format!("\nconflicts with {manager}:");
         set.paths(&mut String::new(), &mut |path| {
             count += 1;
-            if lines.len() < MOST_TOLD {
+            if lines.len() < MAX_ERROR_BYTES {
                 lines += &format!("\n- {path}");
-                causes.push((format!("conflict with {owner}"), path.to_owned()));
+                causes.push((format!("conflict with {manager}"), path.to_owned()));
             }
         });
     }
@@ -294,11 +308,11 @@ fn conflict(conflicts: &[(String, Set)]) -> Status {
     };
     let status = Status::new(Reason::Conflict, message);
     causes.into_iter().fold(status, |status, (with, path)| {
-        status.because("FieldManagerConflict", with, &path)
+        status.with_cause("FieldManagerConflict", with, &path)
     })
 }
 
-/// `apps/v1, Kind=Deployment`.
+/// Formats the type of an object, such as `apps/v1, Kind=Deployment`.
 fn type_of(object: &Value) -> String {
     let text = |name: &str| object[name].as_str().unwrap_or_default();
     let group = if text("apiVersion").contains('/') {
@@ -309,8 +323,8 @@ fn type_of(object: &Value) -> String {
     format!("{group}{}, Kind={}", text("apiVersion"), text("kind"))
 }
 
-/// An object as errors name it.
-fn named(object: &Value) -> String {
+/// Describes an object as errors do.
+fn describe_object(object: &Value) -> String {
     let text = |name: &str| object["metadata"][name].as_str().unwrap_or_default();
     format!(
         "{}/{}; {}",

@@ -1,19 +1,19 @@
-//! Who owns which field of an object (`metadata.managedFields`), and server-side apply.
+//! Field management (`metadata.managedFields`) and server-side apply.
 //!
-//! Owners are often larger than their object, and nothing else looks into them. So they are passed beside the object, as
-//! JSON text, and never become a tree.
+//! `managedFields` is often larger than the rest of its object, and nothing else reads it. It is therefore passed next
+//! to the object as unparsed JSON, and never becomes a [`Value`].
 //!
-//! - here: what an update does to the owners; `apply`: what an apply does to object and owners; `scale`: the same through
-//!   that subresource;
-//! - `entries`, `set`: the owners and their fields; `text` looks into them without a parser;
-//! - `typed`, `table`, `versions`: what is known of kinds; `walk`: compares and merges values.
+//! - this module: how an update changes `managedFields`; `apply`: server-side apply; `scale`: both through the scale
+//!   subresource;
+//! - `managed_fields`, `fieldpath`: the entries and their field sets;
+//! - `typed`, `table`, `versions`: schema information and conversion; `walk`: compares and merges values.
 
 mod apply;
-mod entries;
+mod fieldpath;
+mod managed_fields;
 mod scale;
-mod set;
 mod table;
-mod text;
+
 mod typed;
 mod versions;
 mod walk;
@@ -21,25 +21,24 @@ mod walk;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-pub use entries::are_same;
-use entries::{Entries, Entry, FieldsType, Operation};
+use fieldpath::Set;
+pub use managed_fields::equal_ignoring_timestamps;
+use managed_fields::{Entries, Entry, FieldsType, Operation};
 pub use scale::{from_scale, to_scale};
-use set::Set;
 use table::TABLE;
 pub use table::reset_metadata;
-pub use text::length;
 pub use versions::Converted;
 use versions::Version;
 use walk::{Changes, Comparer};
 
 use crate::json::{Value, json};
 use crate::meta::status::Status;
+use crate::scheme::api_resource::ApiResource;
 use crate::scheme::defaulting;
-use crate::scheme::kind::Kind;
 
-/// Fields that nobody owns.
-static UNOWNED: LazyLock<Set> = LazyLock::new(|| {
-    Set::of(&[
+/// Fields that are never tracked in `managedFields`.
+static UNTRACKED: LazyLock<Set> = LazyLock::new(|| {
+    Set::from_paths(&[
         "apiVersion",
         "kind",
         "metadata",
@@ -54,35 +53,36 @@ static UNOWNED: LazyLock<Set> = LazyLock::new(|| {
     ])
 });
 
-/// Somebody who writes an object.
+/// Tracks the fields of one write.
 #[derive(Clone, Copy)]
-pub struct Writer<'a> {
-    /// The kind, in the version that is written.
-    pub kind: &'a Kind,
-    /// The name under which the writer owns fields.
+pub struct FieldManager<'a> {
+    /// The resource, in the version that is written.
+    pub resource: &'a ApiResource,
+    /// The name of the field manager.
     pub manager: &'a str,
     /// Empty for the object itself.
     pub subresource: &'a str,
     /// The time, in RFC 3339.
     pub now: &'a str,
-    /// What the kind's webhook has converted so far.
+    /// The results of the conversion webhook so far.
     pub converted: &'a [Converted],
 }
 
-/// Why there is no result.
+/// The error of an update or an apply.
 #[derive(Debug)]
-pub enum Halt {
-    /// The write is refused.
-    Refused(Status),
-    /// A webhook must convert this object to this `apiVersion`. Call again with its answer in [`Writer::converted`].
-    Convert(Value, String),
+pub enum FieldManagerError {
+    /// The write is rejected.
+    Rejected(Status),
+    /// The conversion webhook must convert this object to this `apiVersion`. Call again with the result in
+    /// [`FieldManager::converted`].
+    NeedsConversion(Value, String),
 }
 
-/// What has changed, in each version that has an owner.
+/// The changes of a write, in each version that has a `managedFields` entry.
 struct Differences<'a>(Vec<(Version<'a>, Changes)>);
 
 impl Differences<'_> {
-    fn seen_by(&self, entry: &Entry<'_>) -> Option<&Changes> {
+    fn for_entry(&self, entry: &Entry<'_>) -> Option<&Changes> {
         let found = self
             .0
             .iter()
@@ -90,30 +90,31 @@ impl Differences<'_> {
         found.map(|(_, changes)| changes)
     }
 
-    /// Opens the entries that are about to change. That of the writer stays as it is if it has all of the writer's fields.
-    fn open(&self, entries: &mut Entries<'_>, mine: &Entry<'_>) {
+    /// Parses the entries that are about to change. The current manager's entry stays unparsed if it already has all
+    /// written fields.
+    fn parse_fields(&self, entries: &mut Entries<'_>, current: &Entry<'_>) {
         for (version, changes) in &self.0 {
             for entry in entries
                 .0
                 .iter_mut()
-                .filter(|entry| !entry.unread.is_empty() && version.is(&entry.api_version))
+                .filter(|entry| !entry.raw_fields.is_empty() && version.is(&entry.api_version))
             {
-                let kept = if entry.identity() == mine.identity() {
-                    &mine.fields
+                let kept = if entry.identity() == current.identity() {
+                    &current.fields
                 } else {
-                    &Set::NOTHING
+                    &Set::EMPTY
                 };
-                if !changes.touch_only(entry.unread, kept) {
-                    entry.open();
+                if !changes.touches_only(entry.raw_fields, kept) {
+                    entry.parse_fields();
                 }
             }
         }
     }
 
-    /// Takes the fields that have changed from their owners.
-    fn take_from(&self, entries: &mut Entries<'_>) {
+    /// Removes the changed fields from the entries that manage them.
+    fn remove_changed_fields(&self, entries: &mut Entries<'_>) {
         for entry in &mut entries.0 {
-            if let Some(changes) = self.seen_by(entry) {
+            if let Some(changes) = self.for_entry(entry) {
                 entry.fields.remove(&changes.written);
                 entry.fields.remove(&changes.removed);
             }
@@ -121,68 +122,68 @@ impl Differences<'_> {
     }
 }
 
-impl<'a> Writer<'a> {
-    /// The owners after any write but an apply: the writer gets what it has changed. `sent` is the `managedFields` of the
-    /// request; the objects have none.
+impl<'a> FieldManager<'a> {
+    /// Returns `managedFields` after any write except an apply: the manager acquires the fields that it changed. `sent`
+    /// is the `managedFields` of the request; `old` and `new` have none.
     ///
     /// # Errors
     ///
-    /// If a webhook must be asked first.
+    /// Fails if the conversion webhook must be called first.
     pub fn update(
         &self,
         old: Option<&Value>,
         new: &Value,
-        owners: &str,
+        managed_fields: &str,
         sent: Option<&Value>,
-    ) -> Result<String, Halt> {
+    ) -> Result<String, FieldManagerError> {
         let sent = sent.filter(|_| self.subresource.is_empty());
-        let mut entries = sent.map(Entries::of).unwrap_or_default();
+        let mut entries = sent.map(Entries::from_value).unwrap_or_default();
         let is_sent = !entries.0.is_empty();
         if !is_sent && !sent.is_some_and(|sent| *sent == json!([]) || *sent == json!([{}])) {
-            entries = Entries::glance(owners);
+            entries = Entries::parse_lazy(managed_fields);
         }
-        // An object without owners gets none until somebody applies to it.
+        // An object without `managedFields` is not tracked until its first apply.
         if entries.0.is_empty() && old.is_some() {
             return Ok(String::new());
         }
-        self.follow_kind(&mut entries, is_sent);
+        self.reconcile_with_resource(&mut entries, is_sent);
         let entries = match old {
-            Some(old) => self.note(old, new, entries),
-            None => self.note(&self.empty(), new, entries),
+            Some(old) => self.track_update(old, new, entries),
+            None => self.track_update(&self.empty(), new, entries),
         };
         Ok(entries?.write())
     }
 
-    fn note(
+    fn track_update(
         &self,
         old: &Value,
         new: &'a Value,
         mut entries: Entries<'a>,
-    ) -> Result<Entries<'a>, Halt> {
-        let mut mine = self.entry(Operation::Update, new);
+    ) -> Result<Entries<'a>, FieldManagerError> {
+        let mut current = self.entry(Operation::Update, new);
         let comparer = Comparer {
             implies_nulls: true,
-            skips_stamps: true,
+            ignores_system_fields: true,
         };
-        let differences = self.differences(comparer, (old, new), &mine, &entries)?;
+        let differences = self.differences(comparer, (old, new), &current, &entries)?;
         if let Some((_, changes)) = differences.0.first() {
-            mine.fields = changes.written.clone();
+            current.fields = changes.written.clone();
         }
-        mine.fields.remove(&UNOWNED);
-        differences.open(&mut entries, &mine);
-        differences.take_from(&mut entries);
-        if !mine.fields.is_empty() {
-            if let Some(before) = entries.take(&mine) {
-                mine.fields.add(before.fields);
-                mine.unread = before.unread;
+        current.fields.remove(&UNTRACKED);
+        differences.parse_fields(&mut entries, &current);
+        differences.remove_changed_fields(&mut entries);
+        if !current.fields.is_empty() {
+            if let Some(before) = entries.take(&current) {
+                current.fields.add(before.fields);
+                current.raw_fields = before.raw_fields;
             }
-            entries.0.push(mine);
+            entries.0.push(current);
         }
         entries.cap();
         Ok(entries)
     }
 
-    /// The writer's entry, without fields.
+    /// Returns the manager's entry, without fields.
     fn entry(&self, operation: Operation, object: &'a Value) -> Entry<'a> {
         Entry {
             manager: if self.manager.is_empty() {
@@ -196,48 +197,49 @@ impl<'a> Writer<'a> {
             time: self.now.into(),
             fields_type: FieldsType::FieldsV1,
             fields: Set::default(),
-            unread: "",
+            raw_fields: "",
             subresource: self.subresource.into(),
         }
     }
 
-    /// What a new object is compared with.
+    /// Returns the empty object that a new object is compared with.
     fn empty(&self) -> Value {
-        let mut empty = json!({ "apiVersion": self.kind.api_version(), "kind": self.kind.kind });
-        defaulting::shape(self.kind, &mut empty);
+        let mut empty =
+            json!({ "apiVersion": self.resource.api_version(), "kind": self.resource.kind });
+        defaulting::normalize(self.resource, &mut empty);
         empty
     }
 
-    /// Drops the entries of versions that are gone, and brings the others up to their schema.
-    fn follow_kind(&self, entries: &mut Entries<'_>, is_sent: bool) {
+    /// Drops the entries of versions that no longer exist, and reconciles the others with their schema.
+    fn reconcile_with_resource(&self, entries: &mut Entries<'_>, is_sent: bool) {
         entries.0.retain_mut(|entry| {
             let Some(version) = self.version(&entry.api_version) else {
                 return false;
             };
-            // Schemas that ship with the binary do not change.
-            let may_differ = is_sent || self.kind.custom.is_some();
-            if may_differ && !walk::follows_schema(version.root(), entry.unread) {
-                entry.open();
-                walk::follow_schema(version.root(), &mut entry.fields);
+            // Built-in schemas do not change.
+            let may_differ = is_sent || self.resource.custom.is_some();
+            if may_differ && !walk::matches_schema(version.root(), entry.raw_fields) {
+                entry.parse_fields();
+                walk::reconcile_with_schema(version.root(), &mut entry.fields);
             }
             true
         });
     }
 
-    /// Compares two objects, first in the writer's version.
+    /// Compares two objects in each version, starting with the written one.
     fn differences(
         &self,
         comparer: Comparer,
         (old, new): (&Value, &Value),
-        mine: &Entry<'_>,
+        current: &Entry<'_>,
         entries: &Entries<'_>,
-    ) -> Result<Differences<'a>, Halt> {
+    ) -> Result<Differences<'a>, FieldManagerError> {
         let mut differences = Differences(Vec::new());
         if old == new {
             return Ok(differences);
         }
-        for entry in std::iter::once(mine).chain(&entries.0) {
-            if differences.seen_by(entry).is_some() {
+        for entry in std::iter::once(current).chain(&entries.0) {
+            if differences.for_entry(entry).is_some() {
                 continue;
             }
             let Some(version) = self.version(&entry.api_version) else {
@@ -250,13 +252,13 @@ impl<'a> Writer<'a> {
                 }
                 _ => comparer.compare(version.root(), Some(&old), Some(&new)),
             };
-            // For a write to a custom object itself, upstream knows only in the written version what it cannot change.
-            if self.kind.custom.is_none()
+            // For a write to the main resource of a CRD, upstream has reset fields only for the written version.
+            if self.resource.custom.is_none()
                 || !self.subresource.is_empty()
                 || differences.0.is_empty()
             {
-                TABLE.reset(self.kind, self.subresource, &mut changes.written);
-                TABLE.reset(self.kind, self.subresource, &mut changes.removed);
+                TABLE.reset(self.resource, self.subresource, &mut changes.written);
+                TABLE.reset(self.resource, self.subresource, &mut changes.removed);
             }
             differences.0.push((version, changes));
         }

@@ -1,69 +1,69 @@
-//! A schema as server-side apply sees it: which values are owned as a whole, and how the items of a list are told apart.
+//! Schemas as server-side apply sees them: which values are atomic, and how list items are identified.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use super::set::{By, Step, write_escaped};
-use super::table::{Facts, TABLE};
+use super::fieldpath::{ElementKind, PathElement, write_escaped};
+use super::table::{Overrides, TABLE};
 use crate::json::Value;
 use crate::patch;
-use crate::scheme::schema::{Definition, Format, ListKind, Schema, Schemas, Shape};
+use crate::scheme::schema::{Format, ListType, Model, Models, Schema, Shape};
 
-static ANYTHING: LazyLock<Schema> = LazyLock::new(Schema::default);
+static UNTYPED: LazyLock<Schema> = LazyLock::new(Schema::default);
 
-/// No more errors are collected once they have this many bytes.
-pub(super) const MOST_TOLD: usize = 256 * 1024;
+/// No more errors are collected once they reach this size.
+pub(super) const MAX_ERROR_BYTES: usize = 256 * 1024;
 
 /// The type of a value.
 #[derive(Clone, Copy)]
 pub(super) struct Type<'s> {
     schema: &'s Schema,
-    facts: Option<&'static Facts>,
+    overrides: Option<&'static Overrides>,
     is_atomic: bool,
-    /// Unknown fields are kept, here or further up.
-    is_open: bool,
+    /// Whether unknown fields are preserved, here or in an ancestor.
+    preserves_unknown: bool,
 }
 
-/// How a value is owned.
+/// The granularity at which a value is managed.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
-    Whole,
+pub(super) enum Granularity {
+    Atomic,
     ByFields,
     ByItems,
 }
 
 impl<'s> Type<'s> {
-    pub(super) fn of(schema: &'s Schema) -> Self {
+    pub(super) fn from_schema(schema: &'s Schema) -> Self {
         Self::inside(schema, false)
     }
 
-    pub(super) fn defined(definition: Definition) -> Self {
-        let schema = Schemas::builtin().get(definition);
+    pub(super) fn from_model(model: Model) -> Self {
+        let schema = Models::builtin().get(model);
         Self {
             schema,
-            facts: TABLE.facts(definition),
-            is_atomic: schema.is_atomic || Some(definition) == TABLE.raw,
-            is_open: false,
+            overrides: TABLE.overrides(model),
+            is_atomic: schema.is_atomic || Some(model) == TABLE.raw,
+            preserves_unknown: false,
         }
     }
 
-    pub(super) fn anything() -> Self {
-        Self::of(&ANYTHING)
+    pub(super) fn untyped() -> Self {
+        Self::from_schema(&UNTYPED)
     }
 
-    fn inside(schema: &'s Schema, is_open: bool) -> Self {
-        if let Shape::Defined(definition) = schema.shape {
-            return Self::defined(definition);
+    fn inside(schema: &'s Schema, preserves_unknown: bool) -> Self {
+        if let Shape::Ref(model) = schema.shape {
+            return Self::from_model(model);
         }
-        let keeps_unknown = schema
-            .rules
+        let declares_preserve_unknown = schema
+            .constraints
             .as_ref()
-            .is_some_and(|rules| rules.keeps_unknown);
+            .is_some_and(|constraints| constraints.preserves_unknown_fields);
         Self {
             schema,
-            facts: None,
+            overrides: None,
             is_atomic: schema.is_atomic,
-            is_open: is_open || keeps_unknown,
+            preserves_unknown: preserves_unknown || declares_preserve_unknown,
         }
     }
 
@@ -71,74 +71,74 @@ impl<'s> Type<'s> {
         matches!(self.schema.shape, Shape::Any | Shape::IntOrString)
             || self
                 .schema
-                .rules
+                .constraints
                 .as_ref()
-                .is_some_and(|rules| rules.is_untyped)
+                .is_some_and(|constraints| constraints.is_untyped)
     }
 
-    /// How a value of this type is owned. The value only matters if the schema names no type.
-    pub(super) fn form(self, value: &Value) -> Form {
+    /// Returns how a value of this type is managed. The value matters only if the schema has no type.
+    pub(super) fn granularity(self, value: &Value) -> Granularity {
         let (is_map, is_list) = match &self.schema.shape {
             _ if self.is_untyped() => (value.is_object() || value.is_null(), value.is_array()),
             Shape::Object(_) | Shape::Map(_) => (true, false),
             shape => (false, matches!(shape, Shape::List(_))),
         };
         if is_map && !self.is_atomic {
-            Form::ByFields
-        } else if is_list && self.schema.list != ListKind::Atomic {
-            Form::ByItems
+            Granularity::ByFields
+        } else if is_list && self.schema.list != ListType::Atomic {
+            Granularity::ByItems
         } else {
-            Form::Whole
+            Granularity::Atomic
         }
     }
 
-    /// Whether the schema says that this is a list or a map, and owned as a whole.
-    pub(super) fn is_declared_whole(self) -> bool {
+    /// Returns whether the schema declares an atomic list or map.
+    pub(super) fn is_declared_atomic(self) -> bool {
         match &self.schema.shape {
-            Shape::List(_) => self.schema.list == ListKind::Atomic,
+            Shape::List(_) => self.schema.list == ListType::Atomic,
             Shape::Object(fields) => self.is_atomic && !fields.fields.is_empty(),
             _ => self.is_atomic,
         }
     }
 
-    /// The type of a field, and whether the schema names the field.
+    /// Returns the type of a field, and whether the schema declares the field.
     pub(super) fn field(self, name: &str) -> (Self, bool) {
-        let (schema, is_named) = match &self.schema.shape {
+        let (schema, is_declared) = match &self.schema.shape {
             Shape::Object(fields) => fields
                 .fields
                 .get(name)
-                .map_or((&*ANYTHING, false), |field| (field, true)),
+                .map_or((&*UNTYPED, false), |field| (field, true)),
             Shape::Map(values) => (&**values, false),
-            _ => (&*ANYTHING, false),
+            _ => (&*UNTYPED, false),
         };
-        let mut field = Self::inside(schema, self.is_open);
+        let mut field = Self::inside(schema, self.preserves_unknown);
         field.is_atomic &= !self
-            .facts
-            .is_some_and(|facts| facts.granular.iter().any(|one| one == name));
-        (field, is_named)
+            .overrides
+            .is_some_and(|overrides| overrides.granular.iter().any(|one| one == name));
+        (field, is_declared)
     }
 
     pub(super) fn items(self) -> Self {
         match &self.schema.shape {
-            Shape::List(items) => Self::inside(items, self.is_open),
-            _ => Self::anything(),
+            Shape::List(items) => Self::inside(items, self.preserves_unknown),
+            _ => Self::untyped(),
         }
     }
 
-    /// The type of a part, and whether it is a field that the schema names.
-    pub(super) fn part(self, step: &Step) -> (Self, bool) {
-        match step.by {
-            By::Name => self.field(&step.text),
+    /// Returns the type of a child, and whether it is a declared field.
+    pub(super) fn child(self, element: &PathElement) -> (Self, bool) {
+        match element.kind {
+            ElementKind::Name => self.field(&element.text),
             _ => (self.items(), false),
         }
     }
 
-    /// The fields that upstream has as null where we leave them out.
+    /// Returns the fields that upstream serializes as null and that Holdfast omits.
     pub(super) fn nulls(self) -> &'static [String] {
-        self.facts.map_or(&[], |facts| &facts.nulls)
+        self.overrides.map_or(&[], |overrides| &overrides.nulls)
     }
 
-    /// Whether a value lacks one of those fields, at any depth.
+    /// Returns whether a value lacks one of the [`Type::nulls`], at any depth.
     pub(super) fn lacks_nulls(self, value: &Value) -> bool {
         match value {
             Value::Object(fields) => {
@@ -153,7 +153,7 @@ impl<'s> Type<'s> {
         }
     }
 
-    /// Adds them.
+    /// Adds the missing [`Type::nulls`], at any depth.
     pub(super) fn add_nulls(self, value: &mut Value) {
         match value {
             Value::Object(fields) => {
@@ -176,15 +176,22 @@ impl<'s> Type<'s> {
         }
     }
 
-    /// The step to an item of this list.
-    pub(super) fn step(self, item: &Value) -> Step {
-        let ListKind::Map(keys) = &self.schema.list else {
-            return Step::new(By::Value, item.to_string());
+    /// Returns the path element of an item of this list.
+    pub(super) fn element(self, item: &Value) -> PathElement {
+        let ListType::Map(keys) = &self.schema.list else {
+            return PathElement::new(ElementKind::Value, item.to_string());
         };
         let items = self.items();
-        let default = |name: &str| match items.facts {
-            Some(facts) => facts.keys.get(name),
-            None => items.field(name).0.schema.rules.as_ref()?.default.as_ref(),
+        let default = |name: &str| match items.overrides {
+            Some(overrides) => overrides.keys.get(name),
+            None => items
+                .field(name)
+                .0
+                .schema
+                .constraints
+                .as_ref()?
+                .default
+                .as_ref(),
         };
         let mut keys: Vec<&str> = keys.iter().map(|name| &**name).collect();
         keys.sort_unstable();
@@ -200,10 +207,10 @@ impl<'s> Type<'s> {
             text.push_str(&value.to_string());
         }
         text.push('}');
-        Step::new(By::Keys, text)
+        PathElement::new(ElementKind::Keys, text)
     }
 
-    /// Checks that an applied object fits. Errors are in upstream's words.
+    /// Validates an apply configuration. The error messages are upstream's.
     pub(super) fn check(self, value: &Value) -> Result<(), String> {
         let mut check = Check::default();
         check.value(self, value);
@@ -214,59 +221,63 @@ impl<'s> Type<'s> {
         }
     }
 
-    fn takes_other_fields(self) -> bool {
+    fn allows_unknown_fields(self) -> bool {
         let Shape::Object(fields) = &self.schema.shape else {
             return true;
         };
-        let said = self.schema.rules.as_ref().and_then(|rules| rules.others);
-        said.unwrap_or(self.is_open || fields.fields.is_empty())
+        let declared = self
+            .schema
+            .constraints
+            .as_ref()
+            .and_then(|constraints| constraints.additional_properties);
+        declared.unwrap_or(self.preserves_unknown || fields.fields.is_empty())
     }
 
-    /// What is wrong with the type of a value itself.
-    fn misfit(self, value: &Value) -> Option<String> {
-        let has_format = self.schema.rules.as_ref().is_some_and(|rules| {
-            rules
+    /// Returns the error if the value itself has the wrong type.
+    fn type_error(self, value: &Value) -> Option<String> {
+        let has_format = self.schema.constraints.as_ref().is_some_and(|constraints| {
+            constraints
                 .format
                 .as_ref()
                 .is_some_and(|format| &*format.name != "byte")
         });
         let is_scalar = !value.is_object() && !value.is_array();
-        let (fits, wanted) = match &self.schema.shape {
+        let (fits, expected) = match &self.schema.shape {
             _ if value.is_null() || self.is_untyped() => return None,
             Shape::Object(_) | Shape::Map(_) => (value.is_object(), "map"),
             Shape::List(_) => (value.is_array(), "list"),
             Shape::Boolean => (value.is_boolean(), "boolean"),
             Shape::Integer { .. } | Shape::Number => (value.is_number(), "numeric (int or float)"),
-            Shape::Text(Format::Plain | Format::Bytes) if !has_format => {
+            Shape::String(Format::Plain | Format::Bytes) if !has_format => {
                 (value.is_string(), "string")
             }
             _ => (is_scalar, "any scalar"),
         };
-        let got = || match (wanted, value) {
+        let got = || match (expected, value) {
             ("string", _) => format!("&value.valueUnstructured{{Value:{value}}}"),
             ("numeric (int or float)", Value::String(_)) => "string".to_owned(),
             ("numeric (int or float)", Value::Bool(_)) => "bool".to_owned(),
             ("numeric (int or float)", Value::Array(_)) => "[]interface {}".to_owned(),
             ("numeric (int or float)", _) => "map[string]interface {}".to_owned(),
-            _ => format!("&{{{}}}", patch::shown(value)),
+            _ => format!("&{{{}}}", patch::go_string(value)),
         };
-        (!fits).then(|| format!("expected {wanted}, got {}", got()))
+        (!fits).then(|| format!("expected {expected}, got {}", got()))
     }
 
-    /// Why an item of this list cannot be told from others.
-    fn lacks_identity(self, item: &Value, step: &Step) -> Option<String> {
+    /// Returns the error if an item of this list cannot be identified.
+    fn identity_error(self, item: &Value, element: &PathElement) -> Option<String> {
         Some(match (&self.schema.list, item) {
-            (ListKind::Map(keys), Value::Object(_)) if &*step.text == "{}" => {
+            (ListType::Map(keys), Value::Object(_)) if &*element.text == "{}" => {
                 let keys: Vec<_> = keys.iter().map(|key| format!("{key:?}")).collect();
                 format!(
                     "with keys has an element that omits all key fields [{}] (and doesn't have default values for any key fields)",
                     keys.join(" ")
                 )
             }
-            (ListKind::Map(_), Value::Object(_)) => return None,
-            (ListKind::Map(_), Value::Null) => "with keys may not have a null element".to_owned(),
-            (ListKind::Map(_), _) => "with keys may not have non-map elements".to_owned(),
-            (ListKind::Set, Value::Null) => {
+            (ListType::Map(_), Value::Object(_)) => return None,
+            (ListType::Map(_), Value::Null) => "with keys may not have a null element".to_owned(),
+            (ListType::Map(_), _) => "with keys may not have non-map elements".to_owned(),
+            (ListType::Set, Value::Null) => {
                 "without keys has an element that's an explicit null".to_owned()
             }
             _ => return None,
@@ -276,39 +287,39 @@ impl<'s> Type<'s> {
 
 #[derive(Default)]
 struct Check<'v> {
-    path: Vec<Way<'v>>,
+    path: Vec<PathSegment<'v>>,
     errors: Vec<String>,
-    told: usize,
+    error_bytes: usize,
 }
 
-enum Way<'v> {
+enum PathSegment<'v> {
     Field(&'v str),
-    Item(Step),
+    Item(PathElement),
 }
 
 impl<'v> Check<'v> {
-    fn refuse(&mut self, why: &str) {
-        if self.told > MOST_TOLD {
+    fn report(&mut self, message: &str) {
+        if self.error_bytes > MAX_ERROR_BYTES {
             return;
         }
-        let path = self.path.iter().map(|way| match way {
-            Way::Field(name) => format!(".{name}"),
-            Way::Item(step) => step.to_string(),
+        let path = self.path.iter().map(|segment| match segment {
+            PathSegment::Field(name) => format!(".{name}"),
+            PathSegment::Item(element) => element.to_string(),
         });
-        let error = format!("{}: {why}", path.collect::<String>());
-        self.told += error.len();
+        let error = format!("{}: {message}", path.collect::<String>());
+        self.error_bytes += error.len();
         self.errors.push(error);
     }
 
-    fn value(&mut self, of: Type<'_>, value: &'v Value) {
-        if let Some(why) = of.misfit(value) {
-            return self.refuse(&why);
+    fn value(&mut self, ty: Type<'_>, value: &'v Value) {
+        if let Some(message) = ty.type_error(value) {
+            return self.report(&message);
         }
         for (name, field) in value.as_object().into_iter().flatten() {
-            self.path.push(Way::Field(name));
-            match of.field(name) {
-                (_, false) if !of.takes_other_fields() => {
-                    self.refuse("field not declared in schema")
+            self.path.push(PathSegment::Field(name));
+            match ty.field(name) {
+                (_, false) if !ty.allows_unknown_fields() => {
+                    self.report("field not declared in schema")
                 }
                 (inner, _) => self.value(inner, field),
             }
@@ -316,18 +327,18 @@ impl<'v> Check<'v> {
         }
         let mut seen = BTreeSet::new();
         for (index, item) in value.as_array().into_iter().flatten().enumerate() {
-            let step = match of.schema.list {
-                ListKind::Atomic => Step::new(By::Index, index.to_string()),
-                _ => of.step(item),
+            let element = match ty.schema.list {
+                ListType::Atomic => PathElement::new(ElementKind::Index, index.to_string()),
+                _ => ty.element(item),
             };
-            if let Some(why) = of.lacks_identity(item, &step) {
-                return self.refuse(&format!("element {index}: associative list {why}"));
+            if let Some(message) = ty.identity_error(item, &element) {
+                return self.report(&format!("element {index}: associative list {message}"));
             }
-            if step.by != By::Index && !seen.insert(step.clone()) {
-                self.refuse(&format!("duplicate entries for key {step}"));
+            if element.kind != ElementKind::Index && !seen.insert(element.clone()) {
+                self.report(&format!("duplicate entries for key {element}"));
             }
-            self.path.push(Way::Item(step));
-            self.value(of.items(), item);
+            self.path.push(PathSegment::Item(element));
+            self.value(ty.items(), item);
             self.path.pop();
         }
     }

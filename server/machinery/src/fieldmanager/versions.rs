@@ -1,71 +1,71 @@
-//! Objects in other versions of their kind. Each entry names its fields as they are called in the version that it wrote.
+//! Conversion between the versions of a resource. Each entry names its fields as they are in the version that it wrote.
 
 use std::borrow::Cow;
 
 use super::typed::Type;
-use super::{Halt, Writer};
-use crate::apiextensions;
+use super::{FieldManager, FieldManagerError};
 use crate::apiextensions::Conversion;
 use crate::json::Value;
-use crate::scheme::kind::{Kind, Kinds};
-use crate::scheme::{conversion, defaulting};
+use crate::scheme::api_resource::{ApiResource, Scheme};
+use crate::scheme::defaulting;
+use crate::{apiextensions, conversion};
 
-/// An object that a webhook has converted.
+/// The result of a conversion webhook.
 #[derive(Clone, Debug)]
 pub struct Converted {
-    /// What it was given.
+    /// The object that was sent.
     pub from: Value,
-    /// What it answered.
+    /// The object that was returned.
     pub to: Value,
 }
 
-/// A version of the kind that is written.
+/// A version of the written resource.
 #[derive(Clone, Copy)]
 pub(super) enum Version<'a> {
-    Builtin(&'a Kind),
+    Builtin(&'a ApiResource),
     Custom(&'a apiextensions::Version),
 }
 
 impl<'a> Version<'a> {
     pub(super) fn root(self) -> Type<'a> {
         match self {
-            Self::Builtin(kind) => kind.schema.map_or_else(Type::anything, Type::defined),
-            Self::Custom(version) => Type::of(&version.schema),
+            Self::Builtin(resource) => resource.schema.map_or_else(Type::untyped, Type::from_model),
+            Self::Custom(version) => Type::from_schema(&version.schema),
         }
     }
 
     pub(super) fn is(self, api_version: &str) -> bool {
         match self {
-            Self::Builtin(kind) => {
+            Self::Builtin(resource) => {
                 api_version.split_once('/').unwrap_or(("", api_version))
-                    == (&kind.group, &kind.version)
+                    == (&resource.group, &resource.version)
             }
             Self::Custom(version) => version.api_version == api_version,
         }
     }
 }
 
-impl<'a> Writer<'a> {
-    /// `None` if the kind has no such version any more.
+impl<'a> FieldManager<'a> {
+    /// Returns `None` if the resource no longer has this version.
     pub(super) fn version(&self, api_version: &str) -> Option<Version<'a>> {
-        let is_it = |version: &Version<'_>| version.is(api_version);
-        if let Some(custom) = &self.kind.custom {
-            return custom.versions.iter().map(Version::Custom).find(is_it);
+        let is_match = |version: &Version<'_>| version.is(api_version);
+        if let Some(crd_info) = &self.resource.custom {
+            return crd_info.versions.iter().map(Version::Custom).find(is_match);
         }
-        let others = Kinds::builtin()
+        let others = Scheme::builtin()
             .all()
             .iter()
-            .filter(|other| other.prefix == self.kind.prefix);
-        let all = std::iter::once(self.kind).chain(others.map(|other| &**other));
-        all.map(Version::Builtin).find(is_it)
+            .filter(|other| other.prefix == self.resource.prefix);
+        let all = std::iter::once(self.resource).chain(others.map(|other| &**other));
+        all.map(Version::Builtin).find(is_match)
     }
 
-    /// An object in another version.
+    /// Converts an object to another version.
     pub(super) fn convert<'v>(
         &self,
         object: &'v Value,
         to: Version<'_>,
-    ) -> Result<Cow<'v, Value>, Halt> {
+    ) -> Result<Cow<'v, Value>, FieldManagerError> {
         let api_version = object["apiVersion"].as_str().unwrap_or_default();
         let Some(from) = (!to.is(api_version))
             .then(|| self.version(api_version))
@@ -75,22 +75,31 @@ impl<'a> Writer<'a> {
         };
         let mut new = object.clone();
         match (from, to) {
-            (Version::Builtin(from), Version::Builtin(kind)) => {
-                defaulting::shape(from, &mut new);
+            (Version::Builtin(from), Version::Builtin(resource)) => {
+                defaulting::normalize(from, &mut new);
                 conversion::to_stored(from, &mut new);
-                conversion::to_served(kind, &mut new);
-                defaulting::shape(kind, &mut new);
+                conversion::to_served(resource, &mut new);
+                defaulting::normalize(resource, &mut new);
                 to.root().add_nulls(&mut new);
             }
             (_, Version::Custom(version)) => {
-                let conversion = self.kind.custom.as_ref().map(|custom| &custom.conversion);
+                let conversion = self
+                    .resource
+                    .custom
+                    .as_ref()
+                    .map(|crd_info| &crd_info.conversion);
                 if let Some(Conversion::Webhook(_)) = conversion {
-                    let is_it = |one: &&Converted| {
+                    let is_match = |one: &&Converted| {
                         one.to["apiVersion"] == version.api_version && one.from == *object
                     };
-                    match self.converted.iter().find(is_it) {
-                        Some(known) => new = known.to.clone(),
-                        None => return Err(Halt::Convert(new, version.api_version.clone())),
+                    match self.converted.iter().find(is_match) {
+                        Some(converted) => new = converted.to.clone(),
+                        None => {
+                            return Err(FieldManagerError::NeedsConversion(
+                                new,
+                                version.api_version.clone(),
+                            ));
+                        }
                     }
                 }
                 new["apiVersion"] = version.api_version.as_str().into();

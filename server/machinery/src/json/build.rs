@@ -1,12 +1,12 @@
-//! Makes trees from values of Rust.
+//! Conversions from Rust values to JSON values, and the `json!` macro.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Map, Number, Text, Value};
 
-/// A tree, written as JSON with expressions of Rust in it. The expressions are copied. A name that is more than one word
-/// needs parentheses.
+/// Builds a value from a JSON literal with embedded Rust expressions, which are cloned. A key that is more than one
+/// token needs parentheses.
 #[macro_export]
 #[doc(hidden)]
 macro_rules! json_tree {
@@ -38,16 +38,16 @@ macro_rules! json_tree {
         $crate::json_tree!(@fields map $($fields)+);
         $crate::json::Value::Object(map)
     }};
-    ($other:expr) => { $crate::json::ToJson::to_json(&$other) };
+    ($right:expr) => { $crate::json::ToJson::to_json(&$right) };
 }
 
-/// What can stand in [`json!`](super::json).
+/// A type that can be interpolated in [`json!`](super::json).
 pub trait ToJson {
-    /// A copy as a tree.
+    /// Returns a copy as a JSON value.
     fn to_json(&self) -> Value;
 }
 
-/// Defines how values of some types become trees, whether they are owned or borrowed.
+/// Implements the conversions to [`Value`] for owned and borrowed values of the given types.
 macro_rules! simple {
     ($($($type:ty),* => |$value:ident| $tree:expr;)*) => {$($(
         impl From<$type> for Value {
@@ -70,15 +70,15 @@ simple! {
     u8, u16, u32, u64, usize, i32, i64 => |number| Self::Number(number.into());
     Number => |number| Self::Number(number);
     f64 => |number| Number::from_f64(number).map_or(Self::Null, Self::Number);
-    String, Cow<'_, str> => |text| Self::String(text.into());
-    Text => |text| Self::String(text);
+    String, Cow<'_, str> => |string| Self::String(string.into());
+    Text => |string| Self::String(string);
     Map => |fields| Self::Object(fields);
 }
 
 impl From<&str> for Value {
     #[inline]
-    fn from(text: &str) -> Self {
-        Self::String(text.into())
+    fn from(string: &str) -> Self {
+        Self::String(string.into())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The fields of an object, in the order of their names.
+//! A JSON object, sorted by key.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
@@ -7,10 +7,11 @@ use std::{fmt, ops, slice, vec};
 
 use super::{Text, Value};
 
-/// With more fields than these, a map becomes a tree. In a list, a client could make each of a million inserts move all others.
-pub(super) const FEW: usize = 32;
+/// The maximum length of the `Vec` representation; larger maps become a B-tree. Otherwise a client could make each of a
+/// million inserts shift all other entries.
+pub(super) const MAX_SMALL_LEN: usize = 32;
 
-/// The fields of an object, in the order of their names.
+/// A JSON object, sorted by key.
 #[derive(Clone)]
 pub struct Map(Fields);
 
@@ -18,50 +19,52 @@ type Fields = Either<Vec<(Text, Value)>, Box<BTreeMap<Text, Value>>>;
 
 #[derive(Clone)]
 enum Either<F, M> {
-    Few(F),
-    Many(M),
+    Small(F),
+    Large(M),
 }
 
-use Either::{Few, Many};
+use Either::{Large, Small};
 
-/// The order of names. The first byte mostly decides, without a call.
+/// Compares keys. The first byte usually decides, which avoids a call to `memcmp`.
 #[inline]
-fn order(one: &str, other: &str) -> Ordering {
+fn order(left: &str, right: &str) -> Ordering {
     let first = |name: &str| name.as_bytes().first().copied();
-    first(one).cmp(&first(other)).then_with(|| one.cmp(other))
+    first(left).cmp(&first(right)).then_with(|| left.cmp(right))
 }
 
-/// Whether two texts are equal. Short ones are compared as a few numbers, without a call.
+/// Compares strings for equality. Short ones are compared as integers, which avoids a call to `memcmp`.
 #[inline]
-pub(crate) fn are_equal(one: &str, other: &str) -> bool {
+pub(crate) fn are_equal(left: &str, right: &str) -> bool {
     #[inline]
-    fn by_ends<const N: usize>(one: &[u8], other: &[u8]) -> bool {
-        one.first_chunk::<N>() == other.first_chunk() && one.last_chunk::<N>() == other.last_chunk()
+    fn by_ends<const N: usize>(left: &[u8], right: &[u8]) -> bool {
+        left.first_chunk::<N>() == right.first_chunk()
+            && left.last_chunk::<N>() == right.last_chunk()
     }
-    let (one, other) = (one.as_bytes(), other.as_bytes());
-    one.len() == other.len()
-        && match one.len() {
-            1 => by_ends::<1>(one, other),
-            2..4 => by_ends::<2>(one, other),
-            4..8 => by_ends::<4>(one, other),
-            8..16 => by_ends::<8>(one, other),
-            16..=32 => by_ends::<16>(one, other),
-            _ => one == other,
+    let (left, right) = (left.as_bytes(), right.as_bytes());
+    left.len() == right.len()
+        && match left.len() {
+            1 => by_ends::<1>(left, right),
+            2..4 => by_ends::<2>(left, right),
+            4..8 => by_ends::<4>(left, right),
+            8..16 => by_ends::<8>(left, right),
+            16..=32 => by_ends::<16>(left, right),
+            _ => left == right,
         }
 }
 
-/// Where a name is.
+/// Returns the index of a key.
 #[inline]
 fn find(fields: &[(Text, Value)], name: &str) -> Option<usize> {
-    fields.iter().position(|(one, _)| are_equal(one, name))
+    fields.iter().position(|(left, _)| are_equal(left, name))
 }
 
-/// Where a name is, or else where it belongs. Names mostly come in order, so the search begins at the end.
-fn place(fields: &[(Text, Value)], name: &str) -> Result<usize, usize> {
-    for (place, (one, _)) in fields.iter().enumerate().rev() {
-        match order(one, name) {
-            Ordering::Less => return Err(place + 1),
-            Ordering::Equal => return Ok(place),
+/// Returns the index of a key, or else its insertion point. Keys usually arrive in order, so this searches from the
+/// end.
+fn index(fields: &[(Text, Value)], name: &str) -> Result<usize, usize> {
+    for (index, (left, _)) in fields.iter().enumerate().rev() {
+        match order(left, name) {
+            Ordering::Less => return Err(index + 1),
+            Ordering::Equal => return Ok(index),
             Ordering::Greater => {}
         }
     }
@@ -69,175 +72,175 @@ fn place(fields: &[(Text, Value)], name: &str) -> Result<usize, usize> {
 }
 
 impl Map {
-    /// A map without fields.
+    /// Creates an empty map.
     pub const fn new() -> Self {
-        Self(Few(Vec::new()))
+        Self(Small(Vec::new()))
     }
 
-    /// How many fields it has.
+    /// Returns the number of entries.
     #[inline]
     pub fn len(&self) -> usize {
         match &self.0 {
-            Few(fields) => fields.len(),
-            Many(fields) => fields.len(),
+            Small(fields) => fields.len(),
+            Large(fields) => fields.len(),
         }
     }
 
-    /// Whether it has no fields.
+    /// Returns whether the map is empty.
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// A field, with the map's own copy of its name.
+    /// Returns the stored key and the value for a key.
     #[inline]
     pub fn get_key_value(&self, name: &str) -> Option<(&Text, &Value)> {
         match &self.0 {
-            Few(fields) => find(fields, name).map(|place| (&fields[place].0, &fields[place].1)),
-            Many(fields) => fields.get_key_value(name),
+            Small(fields) => find(fields, name).map(|index| (&fields[index].0, &fields[index].1)),
+            Large(fields) => fields.get_key_value(name),
         }
     }
 
-    /// The value of a field.
+    /// Returns the value for a key.
     #[inline]
     pub fn get(&self, name: &str) -> Option<&Value> {
         self.get_key_value(name).map(|(_, value)| value)
     }
 
-    /// The value of a field.
+    /// Returns a mutable reference to the value for a key.
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Value> {
         match &mut self.0 {
-            Few(fields) => find(fields, name).map(|place| &mut fields[place].1),
-            Many(fields) => fields.get_mut(name),
+            Small(fields) => find(fields, name).map(|index| &mut fields[index].1),
+            Large(fields) => fields.get_mut(name),
         }
     }
 
-    /// Whether it has a field.
+    /// Returns whether the map contains a key.
     #[inline]
     pub fn contains_key(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
 
-    /// Sets a field, and returns its former value.
+    /// Inserts an entry and returns the previous value.
     #[inline]
     pub fn insert(&mut self, name: impl Into<Text>, value: Value) -> Option<Value> {
         self.set(name.into(), value)
     }
 
     fn set(&mut self, name: Text, value: Value) -> Option<Value> {
-        match self.with_room() {
-            Few(fields) => match place(fields, &name) {
-                Ok(place) => Some(std::mem::replace(&mut fields[place].1, value)),
-                Err(place) => {
-                    fields.insert(place, (name, value));
+        match self.reserve_one() {
+            Small(fields) => match index(fields, &name) {
+                Ok(index) => Some(std::mem::replace(&mut fields[index].1, value)),
+                Err(index) => {
+                    fields.insert(index, (name, value));
                     None
                 }
             },
-            Many(fields) => fields.insert(name, value),
+            Large(fields) => fields.insert(name, value),
         }
     }
 
-    /// A field that may be missing.
+    /// Returns the entry for a key, which may be vacant.
     pub fn entry(&mut self, name: impl Into<Text>) -> Entry<'_> {
         Entry(self, name.into())
     }
 
-    /// The fields, in a form that takes one more.
-    fn with_room(&mut self) -> &mut Fields {
+    /// Returns the storage, prepared for one more entry.
+    fn reserve_one(&mut self) -> &mut Fields {
         match &mut self.0 {
-            Few(fields) if fields.len() >= FEW => {
-                self.0 = Many(Box::new(fields.drain(..).collect()))
+            Small(fields) if fields.len() >= MAX_SMALL_LEN => {
+                self.0 = Large(Box::new(fields.drain(..).collect()))
             }
             // Most objects have up to four fields, and most others up to twelve.
-            Few(fields) if fields.len() == 4 => fields.reserve_exact(8),
+            Small(fields) if fields.len() == 4 => fields.reserve_exact(8),
             _ => {}
         }
         &mut self.0
     }
 
-    /// Takes a field out.
+    /// Removes an entry and returns its value.
     pub fn remove(&mut self, name: &str) -> Option<Value> {
         match &mut self.0 {
-            Few(fields) => find(fields, name).map(|place| fields.remove(place).1),
-            Many(fields) => fields.remove(name),
+            Small(fields) => find(fields, name).map(|index| fields.remove(index).1),
+            Large(fields) => fields.remove(name),
         }
     }
 
-    /// Removes the fields of which `keeps` says no.
-    pub fn retain(&mut self, mut keeps: impl FnMut(&Text, &mut Value) -> bool) {
+    /// Retains only the entries for which the predicate returns true.
+    pub fn retain(&mut self, mut predicate: impl FnMut(&Text, &mut Value) -> bool) {
         match &mut self.0 {
-            Few(fields) => fields.retain_mut(|(name, value)| keeps(name, value)),
-            Many(fields) => fields.retain(keeps),
+            Small(fields) => fields.retain_mut(|(name, value)| predicate(name, value)),
+            Large(fields) => fields.retain(predicate),
         }
     }
 
-    /// Removes all fields.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         *self = Self::new();
     }
 
-    /// All names with their values.
+    /// Returns an iterator over the entries.
     #[inline]
     pub fn iter(&self) -> Iter<'_> {
         Iter(match &self.0 {
-            Few(fields) => Few(fields.iter()),
-            Many(fields) => Many(fields.iter()),
+            Small(fields) => Small(fields.iter()),
+            Large(fields) => Large(fields.iter()),
         })
     }
 
-    /// All names with their values.
+    /// Returns an iterator over the entries, with mutable values.
     pub fn iter_mut(&mut self) -> IterMut<'_> {
         IterMut(match &mut self.0 {
-            Few(fields) => Few(fields.iter_mut()),
-            Many(fields) => Many(fields.iter_mut()),
+            Small(fields) => Small(fields.iter_mut()),
+            Large(fields) => Large(fields.iter_mut()),
         })
     }
 
-    /// All names.
+    /// Returns an iterator over the keys.
     pub fn keys(&self) -> impl Iterator<Item = &Text> {
         self.iter().map(|(name, _)| name)
     }
 
-    /// All values.
+    /// Returns an iterator over the values.
     pub fn values(&self) -> impl Iterator<Item = &Value> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// All values.
+    /// Returns an iterator over mutable references to the values.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut Value> {
         self.iter_mut().map(|(_, value)| value)
     }
 }
 
-/// A field that may be missing.
+/// An entry of a [`Map`], which may be vacant.
 pub struct Entry<'a>(&'a mut Map, Text);
 
 impl<'a> Entry<'a> {
-    /// Its value, which is this one if it was missing.
+    /// Inserts `value` if the entry is vacant, and returns the entry's value.
     pub fn or_insert(self, value: Value) -> &'a mut Value {
         self.or_insert_with(|| value)
     }
 
-    /// Its value, which is made if it was missing.
-    pub fn or_insert_with(self, make: impl FnOnce() -> Value) -> &'a mut Value {
+    /// Inserts the result of the closure if the entry is vacant, and returns the entry's value.
+    pub fn or_insert_with(self, default: impl FnOnce() -> Value) -> &'a mut Value {
         let Self(map, name) = self;
-        match map.with_room() {
-            Few(fields) => {
-                let place = place(fields, &name).unwrap_or_else(|place| {
-                    fields.insert(place, (name, make()));
-                    place
+        match map.reserve_one() {
+            Small(fields) => {
+                let index = index(fields, &name).unwrap_or_else(|index| {
+                    fields.insert(index, (name, default()));
+                    index
                 });
-                &mut fields[place].1
+                &mut fields[index].1
             }
-            Many(fields) => fields.entry(name).or_insert_with(make),
+            Large(fields) => fields.entry(name).or_insert_with(default),
         }
     }
 }
 
-/// Defines an iterator over both forms of a map.
+/// Defines an iterator over both representations of a map.
 macro_rules! iterator {
     ($name:ident $(<$life:lifetime>)?, $few:ty, $many:ty, $item:ty, $pair:expr) => {
-        /// The names and values of a map.
+        /// An iterator over the entries of a map.
         pub struct $name $(<$life>)? (Either<$few, $many>);
 
         impl $(<$life>)? Iterator for $name $(<$life>)? {
@@ -246,15 +249,15 @@ macro_rules! iterator {
             #[inline]
             fn next(&mut self) -> Option<$item> {
                 match &mut self.0 {
-                    Few(fields) => fields.next().map($pair),
-                    Many(fields) => fields.next(),
+                    Small(fields) => fields.next().map($pair),
+                    Large(fields) => fields.next(),
                 }
             }
 
             fn size_hint(&self) -> (usize, Option<usize>) {
                 match &self.0 {
-                    Few(fields) => fields.size_hint(),
-                    Many(fields) => fields.size_hint(),
+                    Small(fields) => fields.size_hint(),
+                    Large(fields) => fields.size_hint(),
                 }
             }
         }
@@ -308,13 +311,13 @@ impl IntoIterator for Map {
 
     fn into_iter(self) -> IntoIter {
         IntoIter(match self.0 {
-            Few(fields) => Few(fields.into_iter()),
-            Many(fields) => Many(fields.into_iter()),
+            Small(fields) => Small(fields.into_iter()),
+            Large(fields) => Large(fields.into_iter()),
         })
     }
 }
 
-/// If a name comes twice, the last value counts.
+/// If a key is repeated, the last value wins.
 impl<N: Into<Text>> Extend<(N, Value)> for Map {
     fn extend<I: IntoIterator<Item = (N, Value)>>(&mut self, fields: I) {
         for (name, value) in fields {
@@ -331,12 +334,12 @@ impl<N: Into<Text>> FromIterator<(N, Value)> for Map {
     }
 }
 
-/// A field, which must be there.
+/// Panics if the key is missing.
 impl ops::Index<&str> for Map {
     type Output = Value;
 
     fn index(&self, name: &str) -> &Value {
-        self.get(name).expect("the field is there")
+        self.get(name).expect("the key exists")
     }
 }
 
@@ -347,15 +350,15 @@ impl Default for Map {
 }
 
 impl PartialEq for Map {
-    fn eq(&self, other: &Self) -> bool {
-        match (&self.0, &other.0) {
-            (Few(one), Few(other)) => {
-                let mut pairs = one.iter().zip(other);
-                one.len() == other.len()
-                    && pairs.all(|(one, other)| are_equal(&one.0, &other.0) && one.1 == other.1)
+    fn eq(&self, right: &Self) -> bool {
+        match (&self.0, &right.0) {
+            (Small(left), Small(right)) => {
+                let mut pairs = left.iter().zip(right);
+                left.len() == right.len()
+                    && pairs.all(|(left, right)| are_equal(&left.0, &right.0) && left.1 == right.1)
             }
-            // A map that has lost fields is still a tree.
-            _ => self.len() == other.len() && self.iter().eq(other),
+            // A map that has shrunk remains a B-tree.
+            _ => self.len() == right.len() && self.iter().eq(right),
         }
     }
 }

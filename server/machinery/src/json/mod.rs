@@ -1,14 +1,16 @@
-//! JSON as a tree, made for objects of Kubernetes: many small maps with short names.
+//! A JSON value type optimized for Kubernetes objects, which consist of many small maps with short keys.
 //!
-//! It is used like `serde_json::Value`, and has the same text. But a small map is one piece of memory, and a short text takes
-//! none of its own. So a tree is much cheaper to build, copy, search and drop, and a write does little else.
+//! It has the API and the serialization of `serde_json::Value`, but a small map is a single allocation, and short
+//! strings are stored inline. This makes values much cheaper to build, clone, search and drop, which is most of the
+//! work of a write.
 //!
-//! - here: the tree and how to look into it; `map`: the fields of an object;
-//! - `build`: trees from values of Rust, and the macro [`json!`]; `with_serde`: trees from text and to text.
+//! - `map`: JSON objects;
+//! - `build`: conversions from Rust values, and the [`json!`] macro;
+//! - `with_serde`: serialization and deserialization.
 
 mod build;
-pub mod by_name;
 mod map;
+pub mod name_map;
 #[cfg(test)]
 mod tests;
 mod with_serde;
@@ -23,12 +25,12 @@ pub use self::map::Map;
 pub(crate) use self::map::are_equal;
 pub use crate::json_tree as json;
 
-/// Any value of JSON.
+/// A JSON value.
 #[derive(Clone, Default, Eq, Hash)]
-#[expect(missing_docs, reason = "JSON says what they are")]
+#[expect(missing_docs, reason = "the variants are the JSON types")]
 #[allow(
     clippy::derived_hash_with_manual_eq,
-    reason = "it is the same, only quicker"
+    reason = "the manual `eq` is equivalent to the derived one, but faster"
 )]
 pub enum Value {
     #[default]
@@ -42,22 +44,22 @@ pub enum Value {
 
 impl PartialEq for Value {
     #[inline]
-    fn eq(&self, other: &Self) -> bool {
-        match (self, other) {
-            (Self::String(one), Self::String(other)) => are_equal(one, other),
-            (Self::Object(one), Self::Object(other)) => one == other,
-            (Self::Array(one), Self::Array(other)) => one == other,
-            (Self::Number(one), Self::Number(other)) => one == other,
-            (Self::Bool(one), Self::Bool(other)) => one == other,
-            (one, other) => one.is_null() && other.is_null(),
+    fn eq(&self, right: &Self) -> bool {
+        match (self, right) {
+            (Self::String(left), Self::String(right)) => are_equal(left, right),
+            (Self::Object(left), Self::Object(right)) => left == right,
+            (Self::Array(left), Self::Array(right)) => left == right,
+            (Self::Number(left), Self::Number(right)) => left == right,
+            (Self::Bool(left), Self::Bool(right)) => left == right,
+            (left, right) => left.is_null() && right.is_null(),
         }
     }
 }
 
-/// Defines `is_x` and `as_x` for a sort of value.
-macro_rules! sort {
+/// Defines the `is_*` and `as_*` accessors of a variant.
+macro_rules! accessors {
     ($is:ident, $as:ident -> $type:ty, $variant:ident($inner:ident) => $result:expr) => {
-        /// The value, if it is of this sort.
+        /// Returns the value if it has this type.
         #[inline]
         pub fn $as(&self) -> Option<$type> {
             match self {
@@ -66,7 +68,7 @@ macro_rules! sort {
             }
         }
 
-        /// Whether the value is of this sort.
+        /// Returns whether the value has this type.
         #[inline]
         pub fn $is(&self) -> bool {
             self.$as().is_some()
@@ -75,26 +77,26 @@ macro_rules! sort {
 }
 
 impl Value {
-    sort!(is_boolean, as_bool -> bool, Bool(value) => Some(*value));
-    sort!(is_number, as_number -> &Number, Number(number) => Some(number));
-    sort!(is_i64, as_i64 -> i64, Number(number) => number.as_i64());
-    sort!(is_u64, as_u64 -> u64, Number(number) => number.as_u64());
-    sort!(is_string, as_str -> &str, String(text) => Some(text));
-    sort!(is_array, as_array -> &Vec<Self>, Array(items) => Some(items));
-    sort!(is_object, as_object -> &Map, Object(fields) => Some(fields));
+    accessors!(is_boolean, as_bool -> bool, Bool(value) => Some(*value));
+    accessors!(is_number, as_number -> &Number, Number(number) => Some(number));
+    accessors!(is_i64, as_i64 -> i64, Number(number) => number.as_i64());
+    accessors!(is_u64, as_u64 -> u64, Number(number) => number.as_u64());
+    accessors!(is_string, as_str -> &str, String(string) => Some(string));
+    accessors!(is_array, as_array -> &Vec<Self>, Array(items) => Some(items));
+    accessors!(is_object, as_object -> &Map, Object(fields) => Some(fields));
 
-    /// Whether it is null.
+    /// Returns whether the value is null.
     #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::Null)
     }
 
-    /// Any number, rounded if need be.
+    /// Returns any number as a float, which may lose precision.
     pub fn as_f64(&self) -> Option<f64> {
         self.as_number()?.as_f64()
     }
 
-    /// The items, if it is a list.
+    /// Returns the items mutably if the value is an array.
     #[inline]
     pub fn as_array_mut(&mut self) -> Option<&mut Vec<Self>> {
         match self {
@@ -103,7 +105,7 @@ impl Value {
         }
     }
 
-    /// The fields, if it is an object.
+    /// Returns the map mutably if the value is an object.
     #[inline]
     pub fn as_object_mut(&mut self) -> Option<&mut Map> {
         match self {
@@ -112,29 +114,29 @@ impl Value {
         }
     }
 
-    /// A field of an object, if it is there.
+    /// Returns a field of an object.
     #[inline]
     pub fn get(&self, name: &str) -> Option<&Self> {
         self.as_object()?.get(name)
     }
 
-    /// A field of an object, if it is there.
+    /// Returns a mutable reference to a field of an object.
     #[inline]
     pub fn get_mut(&mut self, name: &str) -> Option<&mut Self> {
         self.as_object_mut()?.get_mut(name)
     }
 
-    /// An item of a list, if it is there.
-    pub fn item(&self, place: usize) -> Option<&Self> {
-        self.as_array()?.get(place)
+    /// Returns an item of an array.
+    pub fn item(&self, index: usize) -> Option<&Self> {
+        self.as_array()?.get(index)
     }
 
-    /// An item of a list, if it is there.
-    pub fn item_mut(&mut self, place: usize) -> Option<&mut Self> {
-        self.as_array_mut()?.get_mut(place)
+    /// Returns a mutable reference to an item of an array.
+    pub fn item_mut(&mut self, index: usize) -> Option<&mut Self> {
+        self.as_array_mut()?.get_mut(index)
     }
 
-    /// The value at a path such as `/spec/ports/0`. Names cannot have a slash.
+    /// Looks up a JSON pointer such as `/spec/ports/0`. Escapes are not supported.
     pub fn pointer(&self, path: &str) -> Option<&Self> {
         path.split('/').skip(1).try_fold(self, |at, step| match at {
             Self::Array(items) => items.get(step.parse::<usize>().ok()?),
@@ -142,7 +144,7 @@ impl Value {
         })
     }
 
-    /// The same to be changed.
+    /// The mutable variant of [`Self::pointer`].
     pub fn pointer_mut(&mut self, path: &str) -> Option<&mut Self> {
         path.split('/').skip(1).try_fold(self, |at, step| match at {
             Self::Array(items) => items.get_mut(step.parse::<usize>().ok()?),
@@ -150,13 +152,13 @@ impl Value {
         })
     }
 
-    /// What serde makes of a value of Rust.
-    pub fn of(value: &impl serde::Serialize) -> Self {
+    /// Serializes a Rust value.
+    pub fn from_serialize(value: &impl serde::Serialize) -> Self {
         let tree = serde_json::to_value(value).and_then(serde_json::from_value);
-        tree.expect("the names of its maps are texts")
+        tree.expect("all map keys are strings")
     }
 
-    /// Takes the value, and leaves null.
+    /// Takes the value, leaving null in its place.
     pub fn take(&mut self) -> Self {
         std::mem::take(self)
     }
@@ -164,10 +166,10 @@ impl Value {
 
 static NULL: Value = Value::Null;
 
-/// Lets names of these types stand in brackets.
+/// Implements indexing by the given key types.
 macro_rules! by_name {
     ($($name:ty),*) => {$(
-        /// A field; null if there is none.
+        /// Returns the field, or null if it is missing.
         impl ops::Index<$name> for Value {
             type Output = Self;
 
@@ -177,7 +179,7 @@ macro_rules! by_name {
             }
         }
 
-        /// A field, which is added if it is missing. Null becomes an object. Any other value panics.
+        /// Inserts the field if it is missing. Null becomes an object; any other non-object panics.
         impl ops::IndexMut<$name> for Value {
             fn index_mut(&mut self, name: $name) -> &mut Self {
                 field(self, name.as_ref())
@@ -196,28 +198,28 @@ fn field<'v>(object: &'v mut Value, name: &str) -> &'v mut Value {
     fields.entry(name).or_insert(Value::Null)
 }
 
-/// An item; null if there is none.
+/// Returns the item, or null if it is missing.
 impl ops::Index<usize> for Value {
     type Output = Self;
 
-    fn index(&self, place: usize) -> &Self {
-        self.item(place).unwrap_or(&NULL)
+    fn index(&self, index: usize) -> &Self {
+        self.item(index).unwrap_or(&NULL)
     }
 }
 
-/// An item, which must be there.
+/// Panics if the item is missing.
 impl ops::IndexMut<usize> for Value {
-    fn index_mut(&mut self, place: usize) -> &mut Self {
-        &mut self.as_array_mut().expect("only lists have items")[place]
+    fn index_mut(&mut self, index: usize) -> &mut Self {
+        &mut self.as_array_mut().expect("only arrays have items")[index]
     }
 }
 
-/// Lets trees be compared with values of Rust.
+/// Implements comparisons with Rust values.
 macro_rules! equal {
-    ($($type:ty => |$tree:ident, $other:ident| $is_equal:expr;)*) => {$(
+    ($($type:ty => |$tree:ident, $right:ident| $is_equal:expr;)*) => {$(
         impl PartialEq<$type> for Value {
             #[inline]
-            fn eq(&self, $other: &$type) -> bool {
+            fn eq(&self, $right: &$type) -> bool {
                 let $tree = self;
                 $is_equal
             }
@@ -226,10 +228,10 @@ macro_rules! equal {
 }
 
 equal! {
-    str => |tree, text| tree.as_str() == Some(text);
-    &str => |tree, text| tree.as_str() == Some(*text);
-    String => |tree, text| tree.as_str() == Some(text.as_str());
-    Text => |tree, text| tree.as_str() == Some(text.as_str());
+    str => |tree, string| tree.as_str() == Some(string);
+    &str => |tree, string| tree.as_str() == Some(*string);
+    String => |tree, string| tree.as_str() == Some(string.as_str());
+    Text => |tree, string| tree.as_str() == Some(string.as_str());
     bool => |tree, value| tree.as_bool() == Some(*value);
     i32 => |tree, number| tree.as_i64() == Some(i64::from(*number));
     i64 => |tree, number| tree.as_i64() == Some(*number);

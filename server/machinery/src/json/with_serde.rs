@@ -1,4 +1,4 @@
-//! Lets serde write trees, build trees, and read values of Rust from trees.
+//! `Serialize`, `Deserialize` and `Deserializer` for [`Value`].
 
 use std::fmt;
 
@@ -17,7 +17,7 @@ impl Serialize for Value {
             Self::Null => out.serialize_unit(),
             Self::Bool(value) => out.serialize_bool(*value),
             Self::Number(number) => number.serialize(out),
-            Self::String(text) => out.serialize_str(text),
+            Self::String(string) => out.serialize_str(string),
             Self::Array(items) => items.serialize(out),
             Self::Object(fields) => fields.serialize(out),
         }
@@ -30,14 +30,14 @@ impl Serialize for Map {
     }
 }
 
-/// As JSON; with `{:#}`, in several lines.
+/// Formats the value as JSON. `{:#}` pretty-prints it.
 impl fmt::Display for Value {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let text = match out.alternate() {
+        let string = match out.alternate() {
             true => serde_json::to_string_pretty(self),
             false => serde_json::to_string(self),
         };
-        out.write_str(&text.map_err(|_| fmt::Error)?)
+        out.write_str(&string.map_err(|_| fmt::Error)?)
     }
 }
 
@@ -95,8 +95,8 @@ impl<'de> Visitor<'de> for Builder {
         Ok(number.into())
     }
 
-    fn visit_str<E>(self, text: &str) -> Result<Value, E> {
-        Ok(text.into())
+    fn visit_str<E>(self, string: &str) -> Result<Value, E> {
+        Ok(string.into())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut reader: A) -> Result<Value, A::Error> {
@@ -116,7 +116,7 @@ impl<'de> Visitor<'de> for Builder {
     }
 }
 
-fn reader_of<'de>(
+fn map_deserializer<'de>(
     fields: &'de Map,
 ) -> MapDeserializer<
     'de,
@@ -135,9 +135,9 @@ impl<'de> Deserializer<'de> for &'de Value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
             Value::Number(number) => number.deserialize_any(visitor),
-            Value::String(text) => visitor.visit_borrowed_str(text),
+            Value::String(string) => visitor.visit_borrowed_str(string),
             Value::Array(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
-            Value::Object(fields) => reader_of(fields).deserialize_any(visitor),
+            Value::Object(fields) => map_deserializer(fields).deserialize_any(visitor),
         }
     }
 
@@ -165,7 +165,7 @@ impl<'de> Deserializer<'de> for &'de Value {
         match self {
             Value::String(name) => visitor.visit_enum(BorrowedStrDeserializer::new(name)),
             Value::Object(fields) if fields.len() == 1 => {
-                visitor.visit_enum(MapAccessDeserializer::new(reader_of(fields)))
+                visitor.visit_enum(MapAccessDeserializer::new(map_deserializer(fields)))
             }
             _ => self.deserialize_any(visitor),
         }

@@ -1,8 +1,8 @@
-//! Errors as clients of Kubernetes know them: the `Status` object, and the reasons that it may give.
+//! API errors: the `Status` object, its reasons, and field errors.
 
 use crate::json::{Value, json};
 
-/// Why a request failed; each has its HTTP code.
+/// The reason for a failure (`StatusReason`). It determines the HTTP status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// 400
@@ -21,9 +21,9 @@ pub enum Reason {
     AlreadyExists,
     /// 409
     Conflict,
-    /// 410, a history that is gone
+    /// 410, the requested history was compacted
     Gone,
-    /// 410, a list that cannot be continued
+    /// 410, a continue token has expired
     Expired,
     /// 413
     RequestEntityTooLarge,
@@ -35,7 +35,7 @@ pub enum Reason {
     TooManyRequests,
     /// 500
     InternalError,
-    /// 500, without a reason that clients could compare
+    /// 500, with an empty reason
     Unknown,
     /// 503
     ServiceUnavailable,
@@ -44,7 +44,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The HTTP code.
+    /// Returns the HTTP status code.
     #[must_use]
     pub fn code(self) -> u16 {
         match self {
@@ -66,7 +66,7 @@ impl Reason {
         }
     }
 
-    /// The name that clients compare; empty if there is none.
+    /// Returns the value of `reason`; empty for [`Self::Unknown`].
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -92,31 +92,31 @@ impl Reason {
     }
 }
 
-/// What is wrong with one field, as `details.causes` names it.
+/// The type of a field error, like upstream's `field.ErrorType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum ErrorType {
     /// The field is missing.
     Required,
-    /// The value is not allowed.
+    /// The value is invalid.
     Invalid,
     /// Another item has the same value.
     Duplicate,
-    /// The value is not one of the possible ones.
+    /// The value is not one of the supported values.
     NotSupported,
-    /// The field may not be set, or may not change.
+    /// The field must not be set or changed.
     Forbidden,
-    /// Too many bytes.
+    /// The value is too long.
     TooLong,
-    /// Too many items.
+    /// The list or map has too many items.
     TooMany,
-    /// The field names something that does not exist.
+    /// The field refers to something that does not exist.
     NotFound,
-    /// A value of another type.
+    /// The value has the wrong type.
     TypeInvalid,
 }
 
-impl Fault {
-    /// As `details.causes` says it.
+impl ErrorType {
+    /// Returns the `reason` used in `details.causes`.
     #[must_use]
     pub fn reason(self) -> &'static str {
         match self {
@@ -132,8 +132,8 @@ impl Fault {
         }
     }
 
-    /// As the text of the whole error says it.
-    fn words(self) -> &'static str {
+    /// Returns the description used in error messages.
+    fn description(self) -> &'static str {
         match self {
             Self::Required => "Required value",
             Self::Invalid | Self::TypeInvalid => "Invalid value",
@@ -147,52 +147,52 @@ impl Fault {
     }
 }
 
-/// An error about one field.
+/// A validation error for one field, like upstream's `field.Error`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FieldError {
-    /// Where, such as `spec.containers[0].name`.
+    /// The field path, such as `spec.containers[0].name`.
     pub field: String,
-    /// What is wrong.
-    pub fault: Fault,
-    /// The value, where the message names it.
+    /// The type of the error.
+    pub error_type: ErrorType,
+    /// The offending value, if the message includes it.
     pub value: Option<Value>,
-    /// What the value should be.
+    /// An explanation of the error.
     pub detail: String,
 }
 
 impl FieldError {
-    /// A new error about a field.
-    pub fn new(field: impl Into<String>, fault: Fault, detail: impl Into<String>) -> Self {
+    /// Creates an error without a value.
+    pub fn new(field: impl Into<String>, error_type: ErrorType, detail: impl Into<String>) -> Self {
         Self {
             field: field.into(),
-            fault,
+            error_type,
             value: None,
             detail: detail.into(),
         }
     }
 
-    /// The same, with the value that it has.
+    /// Sets the offending value.
     #[must_use]
-    pub fn of(mut self, value: impl Into<Value>) -> Self {
+    pub fn with_value(mut self, value: impl Into<Value>) -> Self {
         self.value = Some(value.into());
         self
     }
 
-    /// The message without the name of the field, like upstream's `ErrorBody`.
+    /// Returns the message without the field path, like upstream's `ErrorBody`.
     #[must_use]
     pub fn body(&self) -> String {
-        let mut text = self.fault.words().to_owned();
-        let names_value = !matches!(
-            self.fault,
-            Fault::Required | Fault::Forbidden | Fault::TooLong
+        let mut text = self.error_type.description().to_owned();
+        let shows_value = !matches!(
+            self.error_type,
+            ErrorType::Required | ErrorType::Forbidden | ErrorType::TooLong
         );
-        if names_value && let Some(value) = &self.value {
+        if shows_value && let Some(value) = &self.value {
             text.push_str(": ");
             match value {
                 Value::Object(_) | Value::Array(_) => text.push_str(&value.to_string()),
                 Value::String(string) => text.push_str(&format!("{string:?}")),
                 Value::Number(number) if number.is_f64() => {
-                    text.push_str(&printed(number.as_f64().unwrap_or_default()));
+                    text.push_str(&format_float(number.as_f64().unwrap_or_default()));
                 }
                 other => text.push_str(&other.to_string()),
             }
@@ -205,15 +205,15 @@ impl FieldError {
     }
 }
 
-/// JSON as Go writes it, which escapes what has a meaning in HTML.
-pub(crate) fn escaped_as_go(json: &str) -> String {
+/// Escapes `<`, `>` and `&` in JSON, as Go's encoder does.
+pub(crate) fn escape_html(json: &str) -> String {
     json.replace('<', "\\u003c")
         .replace('>', "\\u003e")
         .replace('&', "\\u0026")
 }
 
-/// A number as Go prints it: large and small ones with an exponent.
-pub(crate) fn printed(number: f64) -> String {
+/// Formats a float as Go's `%v` does, with an exponent for very large and very small numbers.
+pub(crate) fn format_float(number: f64) -> String {
     let scientific = format!("{number:e}");
     let (digits, exponent) = scientific.split_once('e').unwrap_or((&scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or_default();
@@ -224,19 +224,19 @@ pub(crate) fn printed(number: f64) -> String {
     format!("{digits}e{sign}{:02}", exponent.abs())
 }
 
-/// The kind or resource that an error is about.
+/// The group, resource and name of the object that an error refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct About {
-    /// API group; empty for the core.
+pub struct ObjectRef {
+    /// The API group; empty for the core group.
     pub group: String,
-    /// The resource, in the plural; for [`Status::invalid`] the kind.
+    /// The plural resource name, or the kind for [`Status::invalid`], as in upstream's `StatusDetails.Kind`.
     pub kind: String,
-    /// Name of the object, if it is about one.
+    /// The name of the object; empty if the error refers to the whole resource.
     pub name: String,
 }
 
-impl About {
-    /// `deployments.apps`, or `pods`.
+impl ObjectRef {
+    /// Returns the group-qualified name, such as `deployments.apps` or `pods`.
     fn qualified(&self) -> String {
         if self.group.is_empty() {
             self.kind.clone()
@@ -246,45 +246,45 @@ impl About {
     }
 }
 
-/// An error on its way to a client.
+/// An API error, which is sent to the client as a `Status` object.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Status {
-    /// Why.
+    /// The machine-readable reason.
     pub reason: Reason,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// What else there is to say.
+    /// Additional data.
     pub details: Box<Details>,
 }
 
-/// What else there is to say of an error.
+/// Additional data of a [`Status`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Details {
-    /// What it is about.
-    pub about: Option<About>,
-    /// The uid of that, if it matters.
+    /// The object that the error refers to.
+    pub object_ref: Option<ObjectRef>,
+    /// The UID of that object, if relevant.
     pub uid: String,
     /// `details.causes`.
     pub causes: Vec<Cause>,
-    /// Seconds after which to try again.
+    /// The number of seconds after which the client should retry.
     pub retry_after: Option<u32>,
-    /// A token that continues an expired list at the newest revision.
+    /// A token that continues an expired list at the latest revision.
     pub continue_token: Option<String>,
 }
 
-/// One cause of an error.
+/// An entry of `details.causes`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cause {
-    /// As clients compare it.
+    /// The machine-readable cause type.
     pub reason: String,
-    /// For people.
+    /// The human-readable message.
     pub message: String,
-    /// The field that it is about, if any.
+    /// The field path, if any.
     pub field: String,
 }
 
 impl Status {
-    /// An error about nothing in particular.
+    /// Creates an error without details.
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
             reason,
@@ -293,57 +293,61 @@ impl Status {
         }
     }
 
-    /// 400.
+    /// Creates a 400 error.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(Reason::BadRequest, message)
     }
 
-    /// Adds what the error is about.
+    /// Sets the object that the error refers to.
     #[must_use]
-    pub fn about(mut self, about: About) -> Self {
-        self.details.about = Some(about);
+    pub fn object_ref(mut self, object_ref: ObjectRef) -> Self {
+        self.details.object_ref = Some(object_ref);
         self
     }
 
-    /// No object of this name.
+    /// Creates a `NotFound` error.
     #[must_use]
-    pub fn not_found(about: About) -> Self {
-        let message = format!("{} {:?} not found", about.qualified(), about.name);
-        Self::new(Reason::NotFound, message).about(about)
+    pub fn not_found(object_ref: ObjectRef) -> Self {
+        let message = format!("{} {:?} not found", object_ref.qualified(), object_ref.name);
+        Self::new(Reason::NotFound, message).object_ref(object_ref)
     }
 
-    /// An object of this name exists already.
+    /// Creates an `AlreadyExists` error.
     #[must_use]
-    pub fn already_exists(about: About) -> Self {
-        let message = format!("{} {:?} already exists", about.qualified(), about.name);
-        Self::new(Reason::AlreadyExists, message).about(about)
-    }
-
-    /// Somebody else was first, or a precondition does not hold.
-    #[must_use]
-    pub fn conflict(about: About, why: &str) -> Self {
+    pub fn already_exists(object_ref: ObjectRef) -> Self {
         let message = format!(
-            "Operation cannot be fulfilled on {} {:?}: {why}",
-            about.qualified(),
-            about.name
+            "{} {:?} already exists",
+            object_ref.qualified(),
+            object_ref.name
         );
-        Self::new(Reason::Conflict, message).about(about)
+        Self::new(Reason::AlreadyExists, message).object_ref(object_ref)
     }
 
-    /// The request is not allowed.
+    /// Creates a `Conflict` error, for a concurrent modification or a failed precondition.
     #[must_use]
-    pub fn forbidden(about: About, why: &str) -> Self {
-        let message = match (about.qualified().as_str(), about.name.as_str()) {
-            ("", _) => format!("forbidden: {why}"),
-            (resource, "") => format!("{resource} is forbidden: {why}"),
-            (resource, name) => format!("{resource} {name:?} is forbidden: {why}"),
+    pub fn conflict(object_ref: ObjectRef, detail: &str) -> Self {
+        let message = format!(
+            "Operation cannot be fulfilled on {} {:?}: {detail}",
+            object_ref.qualified(),
+            object_ref.name
+        );
+        Self::new(Reason::Conflict, message).object_ref(object_ref)
+    }
+
+    /// Creates a `Forbidden` error.
+    #[must_use]
+    pub fn forbidden(object_ref: ObjectRef, detail: &str) -> Self {
+        let message = match (object_ref.qualified().as_str(), object_ref.name.as_str()) {
+            ("", _) => format!("forbidden: {detail}"),
+            (resource, "") => format!("{resource} is forbidden: {detail}"),
+            (resource, name) => format!("{resource} {name:?} is forbidden: {detail}"),
         };
-        Self::new(Reason::Forbidden, message).about(about)
+        Self::new(Reason::Forbidden, message).object_ref(object_ref)
     }
 
-    /// The object has invalid fields. `about.kind` is the kind, not the resource.
+    /// Creates an `Invalid` error from field errors. `object_ref.kind` must be the kind, not the resource.
     #[must_use]
-    pub fn invalid(about: About, errors: &[FieldError]) -> Self {
+    pub fn invalid(object_ref: ObjectRef, errors: &[FieldError]) -> Self {
         let lines: Vec<String> = errors
             .iter()
             .map(|error| format!("{}: {}", error.field, error.body()))
@@ -352,20 +356,24 @@ impl Status {
             1 => lines[0].clone(),
             _ => format!("[{}]", lines.join(", ")),
         };
-        let message = format!("{} {:?} is invalid: {text}", about.qualified(), about.name);
+        let message = format!(
+            "{} {:?} is invalid: {text}",
+            object_ref.qualified(),
+            object_ref.name
+        );
         let cause = |error: &FieldError| Cause {
-            reason: error.fault.reason().to_owned(),
+            reason: error.error_type.reason().to_owned(),
             message: error.body(),
             field: error.field.clone(),
         };
-        let mut status = Self::new(Reason::Invalid, message).about(about);
+        let mut status = Self::new(Reason::Invalid, message).object_ref(object_ref);
         status.details.causes = errors.iter().map(cause).collect();
         status
     }
 
-    /// The same with one more cause.
+    /// Adds a cause.
     #[must_use]
-    pub fn because(mut self, reason: &str, message: impl Into<String>, field: &str) -> Self {
+    pub fn with_cause(mut self, reason: &str, message: impl Into<String>, field: &str) -> Self {
         self.details.causes.push(Cause {
             reason: reason.to_owned(),
             message: message.into(),
@@ -374,22 +382,22 @@ impl Status {
         self
     }
 
-    /// The same, to be tried again after some seconds.
+    /// Sets `retryAfterSeconds`.
     #[must_use]
-    pub fn again_after(mut self, seconds: u32) -> Self {
+    pub fn with_retry_after(mut self, seconds: u32) -> Self {
         self.details.retry_after = Some(seconds);
         self
     }
 
-    /// The object that goes over the wire.
+    /// Returns the `Status` object.
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut details = json!({});
-        if let Some(about) = &self.details.about {
+        if let Some(object_ref) = &self.details.object_ref {
             for (name, text) in [
-                ("name", &about.name),
-                ("group", &about.group),
-                ("kind", &about.kind),
+                ("name", &object_ref.name),
+                ("group", &object_ref.group),
+                ("kind", &object_ref.kind),
             ] {
                 if !text.is_empty() {
                     details[name] = json!(text);
@@ -442,16 +450,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_have_the_same_text_as_upstream() {
-        let about = |kind: &str| About {
+    fn error_messages_match_upstream() {
+        let object_ref = |kind: &str| ObjectRef {
             group: "apps".into(),
             kind: kind.into(),
             name: "web".into(),
         };
-        let status = Status::not_found(about("deployments"));
+        let status = Status::not_found(object_ref("deployments"));
         assert_eq!(status.message, "deployments.apps \"web\" not found");
-        let error = FieldError::new("spec.replicas", Fault::Invalid, "must be >= 0").of(-1);
-        let status = Status::invalid(about("Deployment"), &[error]);
+        let error =
+            FieldError::new("spec.replicas", ErrorType::Invalid, "must be >= 0").with_value(-1);
+        let status = Status::invalid(object_ref("Deployment"), &[error]);
         assert_eq!(
             status.message,
             "Deployment.apps \"web\" is invalid: spec.replicas: Invalid value: -1: must be >= 0"

@@ -1,4 +1,4 @@
-//! Points in time as Kubernetes writes them: RFC 3339, in UTC, in whole seconds or in microseconds.
+//! Kubernetes timestamps: RFC 3339 in UTC, with a precision of seconds or microseconds.
 
 use std::ops::RangeInclusive;
 
@@ -7,8 +7,8 @@ use jiff::civil::{self, DateTime};
 
 use crate::json::{Text, Value};
 
-/// The seconds since 1970 that RFC 3339 can express in UTC: the years 0 to 9999. Clients cannot decode other times, and
-/// one such time would fail every list that contains it.
+/// The Unix times that RFC 3339 can express in UTC: the years 0 to 9999. Clients cannot decode other times, so a single
+/// one would break every list that contains it.
 const RANGE: RangeInclusive<i64> = -62_167_219_200..=253_402_300_799;
 
 /// jiff's `Timestamp` ends a day before the year 9999 does, so times in UTC are civil times relative to this one.
@@ -27,20 +27,20 @@ pub(crate) fn from_unix(seconds: i64) -> DateTime {
     EPOCH.saturating_add(SignedDuration::from_secs(seconds))
 }
 
-/// Seconds since 1970 as RFC 3339.
+/// Formats a Unix time as RFC 3339.
 pub fn timestamp(seconds: i64) -> Text {
     Time::new(seconds, 0).write(Precision::Seconds)
 }
 
-/// Writes a time in its standard form. Other values stay as they are.
-pub(crate) fn normalise(value: &mut Value, precision: Precision) {
-    // In this form, any fraction is read.
-    if let Some(Ok(time)) = value.as_str().map(|text| parse(text, Precision::Seconds)) {
+/// Rewrites a timestamp in its canonical form. Other values are left unchanged.
+pub(crate) fn normalize(value: &mut Value, precision: Precision) {
+    // The layout for seconds accepts any fraction.
+    if let Some(Ok(time)) = value.as_str().map(|input| parse(input, Precision::Seconds)) {
         *value = time.write(precision).into();
     }
 }
 
-/// How exact a time is kept.
+/// The precision of a timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Precision {
     /// `Time`.
@@ -50,7 +50,7 @@ pub(crate) enum Precision {
 }
 
 impl Precision {
-    /// The form as Go spells it, which its errors quote.
+    /// Returns the Go layout string, which Go's error messages quote.
     fn layout(self) -> &'static str {
         match self {
             Self::Seconds => "2006-01-02T15:04:05Z07:00",
@@ -62,24 +62,24 @@ impl Precision {
 /// A point in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Time {
-    /// Seconds since 1970.
+    /// Seconds since the Unix epoch.
     pub(crate) seconds: i64,
-    /// Nanoseconds after that second.
+    /// Nanoseconds within the second.
     pub(crate) nanoseconds: u32,
 }
 
-/// Why a text is not a time.
-enum Fault<'t> {
-    /// The rest of the text does not begin with this part of the form.
-    Form(&'t str, &'static str),
-    /// This part is greater than it may be.
+/// An error from parsing a timestamp.
+enum ParseError<'t> {
+    /// The remaining input does not match this element of the layout.
+    Layout(&'t str, &'static str),
+    /// This component is out of range.
     Range(&'static str),
-    /// There is more text after the time.
+    /// There is trailing input.
     Extra(&'t str),
 }
 
 impl Time {
-    /// As in Go, there may be more nanoseconds than a second has.
+    /// Creates a time. As in Go, excess nanoseconds carry over into the seconds.
     pub(crate) fn new(seconds: i64, nanoseconds: u32) -> Self {
         const SECOND: u32 = 1_000_000_000;
         Self {
@@ -88,29 +88,29 @@ impl Time {
         }
     }
 
-    /// Reads RFC 3339 as Go does. Fails with Go's words.
-    pub(crate) fn read(text: &str, precision: Precision) -> Result<Self, String> {
-        parse(text, precision).map_err(|fault| match fault {
-            Fault::Form(rest, part) => {
+    /// Parses RFC 3339 as Go does, with Go's error messages.
+    pub(crate) fn read(input: &str, precision: Precision) -> Result<Self, String> {
+        parse(input, precision).map_err(|error| match error {
+            ParseError::Layout(rest, part) => {
                 let layout = precision.layout();
-                format!("parsing time {text:?} as {layout:?}: cannot parse {rest:?} as {part:?}")
+                format!("parsing time {input:?} as {layout:?}: cannot parse {rest:?} as {part:?}")
             }
-            Fault::Range(part) => format!("parsing time {text:?}: {part} out of range"),
-            Fault::Extra(rest) => format!("parsing time {text:?}: extra text: {rest:?}"),
+            ParseError::Range(part) => format!("parsing time {input:?}: {part} out of range"),
+            ParseError::Extra(rest) => format!("parsing time {input:?}: extra text: {rest:?}"),
         })
     }
 
-    /// Whether RFC 3339 can express it in UTC.
+    /// Returns whether RFC 3339 can express the time in UTC.
     pub(crate) fn is_in_range(self) -> bool {
         RANGE.contains(&self.seconds)
     }
 
-    /// `2006-01-02T15:04:05Z`. A time that is out of range becomes the nearest one in range.
+    /// Formats the time like `2006-01-02T15:04:05Z`, clamping it to the valid range.
     pub(crate) fn write(self, precision: Precision) -> Text {
         let seconds = self.seconds.clamp(*RANGE.start(), *RANGE.end());
         let time = from_unix(seconds);
-        // A pod has ten times, and `format!` would take longer than all other work on them.
-        let mut form = *b"0000-00-00T00:00:00.000000Z";
+        // A pod has about ten timestamps, and `format!` would dominate the time spent on them.
+        let mut buffer = *b"0000-00-00T00:00:00.000000Z";
         let micros = i64::from(self.nanoseconds / 1000);
         for (end, mut number) in [
             (4, time.year().into()),
@@ -121,7 +121,7 @@ impl Time {
             (19, time.second().into()),
             (26, micros),
         ] {
-            for digit in form[..end]
+            for digit in buffer[..end]
                 .iter_mut()
                 .rev()
                 .take_while(|byte| **byte == b'0')
@@ -130,138 +130,142 @@ impl Time {
                 number /= 10;
             }
         }
-        let mut form = &mut form[..];
+        let mut buffer = &mut buffer[..];
         if precision == Precision::Seconds {
-            form = &mut form[..20];
-            form[19] = b'Z';
+            buffer = &mut buffer[..20];
+            buffer[19] = b'Z';
         }
-        str::from_utf8(form).unwrap_or_default().into()
+        str::from_utf8(buffer).unwrap_or_default().into()
     }
 }
 
-fn parse(text: &str, precision: Precision) -> Result<Time, Fault<'_>> {
-    let (year, rest) = number(text, 4..=4, "2006")?;
+fn parse(input: &str, precision: Precision) -> Result<Time, ParseError<'_>> {
+    let (year, rest) = number(input, 4..=4, "2006")?;
     let rest = separator(rest, "-")?;
     let (month, rest) = number(rest, 2..=2, "01")?;
     if !(1..=12).contains(&month) {
-        return Err(Fault::Range("month"));
+        return Err(ParseError::Range("month"));
     }
     let rest = separator(rest, "-")?;
     let (day, rest) = number(rest, 2..=2, "02")?;
     let rest = separator(rest, "T")?;
     let (hour, rest) = number(rest, 1..=2, "15")?;
     if hour > 23 {
-        return Err(Fault::Range("hour"));
+        return Err(ParseError::Range("hour"));
     }
     let rest = separator(rest, ":")?;
     let (minute, rest) = number(rest, 2..=2, "04")?;
     if minute > 59 {
-        return Err(Fault::Range("minute"));
+        return Err(ParseError::Range("minute"));
     }
     let rest = separator(rest, ":")?;
     let (second, rest) = number(rest, 2..=2, "05")?;
     if second > 59 {
-        return Err(Fault::Range("second"));
+        return Err(ParseError::Range("second"));
     }
     let (nanoseconds, rest) = fraction(rest, precision)?;
     let (offset, rest) = zone(rest)?;
     if !rest.is_empty() {
-        return Err(Fault::Extra(rest));
+        return Err(ParseError::Extra(rest));
     }
-    let seconds = to_unix([year, month, day, hour, minute, second]).ok_or(Fault::Range("day"))?;
+    let seconds =
+        to_unix([year, month, day, hour, minute, second]).ok_or(ParseError::Range("day"))?;
     let time = Time {
         seconds: seconds - offset,
         nanoseconds,
     };
     if !time.is_in_range() {
-        return Err(Fault::Range("year in UTC"));
+        return Err(ParseError::Range("year in UTC"));
     }
     Ok(time)
 }
 
-/// Digits, as many as there may be, and what comes behind them.
+/// Parses as many digits as `lengths` allows, and returns the number and the remaining input.
 fn number<'t>(
-    text: &'t str,
+    input: &'t str,
     lengths: RangeInclusive<usize>,
     part: &'static str,
-) -> Result<(i64, &'t str), Fault<'t>> {
-    let digits = text.bytes().take(*lengths.end());
+) -> Result<(i64, &'t str), ParseError<'t>> {
+    let digits = input.bytes().take(*lengths.end());
     let length = digits.take_while(u8::is_ascii_digit).count();
     if length < *lengths.start() {
-        return Err(Fault::Form(text, part));
+        return Err(ParseError::Layout(input, part));
     }
-    let (digits, rest) = text.split_at(length);
+    let (digits, rest) = input.split_at(length);
     let value = digits
         .bytes()
         .fold(0, |value, digit| value * 10 + i64::from(digit - b'0'));
     Ok((value, rest))
 }
 
-fn separator<'t>(text: &'t str, part: &'static str) -> Result<&'t str, Fault<'t>> {
-    text.strip_prefix(part).ok_or(Fault::Form(text, part))
+fn separator<'t>(input: &'t str, part: &'static str) -> Result<&'t str, ParseError<'t>> {
+    input
+        .strip_prefix(part)
+        .ok_or(ParseError::Layout(input, part))
 }
 
-/// Nanoseconds. Even if the form has no fraction, the text may have one, of any length, after a dot or a comma.
-fn fraction(text: &str, precision: Precision) -> Result<(u32, &str), Fault<'_>> {
-    let behind = text.strip_prefix(['.', ',']);
-    let length = behind.map_or(0, |behind| {
-        behind.bytes().take_while(u8::is_ascii_digit).count()
+/// Parses a fraction into nanoseconds. Even if the layout has none, the input may have one of any length, after a dot
+/// or a comma.
+fn fraction(input: &str, precision: Precision) -> Result<(u32, &str), ParseError<'_>> {
+    let after = input.strip_prefix(['.', ',']);
+    let length = after.map_or(0, |after| {
+        after.bytes().take_while(u8::is_ascii_digit).count()
     });
-    let (behind, length) = match (precision, behind) {
-        (Precision::Seconds, Some(behind)) if length > 0 => (behind, length),
-        (Precision::Seconds, _) => return Ok((0, text)),
-        (Precision::Microseconds, Some(behind)) if length >= 6 => (behind, 6),
-        (Precision::Microseconds, _) => return Err(Fault::Form(text, ".000000")),
+    let (after, length) = match (precision, after) {
+        (Precision::Seconds, Some(after)) if length > 0 => (after, length),
+        (Precision::Seconds, _) => return Ok((0, input)),
+        (Precision::Microseconds, Some(after)) if length >= 6 => (after, 6),
+        (Precision::Microseconds, _) => return Err(ParseError::Layout(input, ".000000")),
     };
-    let (digits, rest) = behind.split_at(length);
+    let (digits, rest) = after.split_at(length);
     let nanoseconds = digits.bytes().chain(std::iter::repeat(b'0')).take(9);
     let nanoseconds = nanoseconds.fold(0, |value, digit| value * 10 + u32::from(digit - b'0'));
     Ok((nanoseconds, rest))
 }
 
-/// Seconds east of Greenwich.
-fn zone(text: &str) -> Result<(i64, &str), Fault<'_>> {
-    if let Some(rest) = text.strip_prefix('Z') {
+/// Parses a zone offset into seconds east of UTC.
+fn zone(input: &str) -> Result<(i64, &str), ParseError<'_>> {
+    if let Some(rest) = input.strip_prefix('Z') {
         return Ok((0, rest));
     }
-    let fault = Fault::Form(text, "Z07:00");
-    let sign = match text.bytes().next() {
+    let error = ParseError::Layout(input, "Z07:00");
+    let sign = match input.bytes().next() {
         Some(b'+') => 1,
         Some(b'-') => -1,
-        _ => return Err(fault),
+        _ => return Err(error),
     };
     let two = |from: usize| -> Option<i64> {
-        let digits = text.get(from..from + 2)?;
+        let digits = input.get(from..from + 2)?;
         let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
         is_number.then(|| digits.parse().ok()).flatten()
     };
-    let (Some(hour), Some(":"), Some(minute)) = (two(1), text.get(3..4), two(4)) else {
-        return Err(fault);
+    let (Some(hour), Some(":"), Some(minute)) = (two(1), input.get(3..4), two(4)) else {
+        return Err(error);
     };
     if hour > 24 {
-        return Err(Fault::Range("time zone offset hour"));
+        return Err(ParseError::Range("time zone offset hour"));
     }
     if minute > 60 {
-        return Err(Fault::Range("time zone offset minute"));
+        return Err(ParseError::Range("time zone offset minute"));
     }
-    Ok((sign * (hour * 3600 + minute * 60), &text[6..]))
+    Ok((sign * (hour * 3600 + minute * 60), &input[6..]))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn seconds(text: &str) -> Result<Text, String> {
-        Time::read(text, Precision::Seconds).map(|time| time.write(Precision::Seconds))
+    fn seconds(input: &str) -> Result<Text, String> {
+        Time::read(input, Precision::Seconds).map(|time| time.write(Precision::Seconds))
     }
 
-    fn micros(text: &str) -> Result<Text, String> {
-        Time::read(text, Precision::Microseconds).map(|time| time.write(Precision::Microseconds))
+    fn micros(input: &str) -> Result<Text, String> {
+        Time::read(input, Precision::Microseconds).map(|time| time.write(Precision::Microseconds))
     }
 
     #[test]
-    fn times_are_kept_in_utc_and_whole_seconds() {
-        for (text, kept) in [
+    fn times_are_normalized_to_utc_seconds() {
+        for (input, expected) in [
             ("2024-02-29T23:00:00Z", "2024-02-29T23:00:00Z"),
             ("2024-02-20T23:00:00.5Z", "2024-02-20T23:00:00Z"),
             ("2024-02-20T23:00:00,5Z", "2024-02-20T23:00:00Z"),
@@ -274,11 +278,11 @@ mod tests {
             ("1970-01-01T00:00:00Z", "1970-01-01T00:00:00Z"),
             ("1969-12-31T23:59:59Z", "1969-12-31T23:59:59Z"),
         ] {
-            assert_eq!(seconds(text).as_deref(), Ok(kept));
+            assert_eq!(seconds(input).as_deref(), Ok(expected));
         }
-        // In UTC, their years could not be read again.
-        for text in ["9999-12-31T23:00:00-02:00", "0000-01-01T00:00:00+02:00"] {
-            assert!(seconds(text).is_err(), "{text}");
+        // In UTC, their years are out of range.
+        for input in ["9999-12-31T23:00:00-02:00", "0000-01-01T00:00:00+02:00"] {
+            assert!(seconds(input).is_err(), "{input}");
         }
     }
 
@@ -288,28 +292,28 @@ mod tests {
         assert_eq!(time, "1970-01-01T00:01:00.500000Z");
     }
 
-    fn normalised(text: &str, precision: Precision) -> Value {
-        let mut value = Value::from(text);
-        normalise(&mut value, precision);
+    fn normalized(input: &str, precision: Precision) -> Value {
+        let mut value = Value::from(input);
+        normalize(&mut value, precision);
         value
     }
 
     #[test]
-    fn the_standard_form_of_a_micro_time_has_six_digits() {
-        for (text, written) in [
+    fn normalized_micro_times_have_six_digits() {
+        for (input, expected) in [
             ("2026-08-01T10:00:00Z", "2026-08-01T10:00:00.000000Z"),
             (
                 "2026-08-01T10:00:00.1234567Z",
                 "2026-08-01T10:00:00.123456Z",
             ),
         ] {
-            assert_eq!(normalised(text, Precision::Microseconds), written);
+            assert_eq!(normalized(input, Precision::Microseconds), expected);
         }
     }
 
     #[test]
-    fn text_that_is_not_a_time_is_kept_unchanged() {
-        for text in [
+    fn invalid_times_are_not_normalized() {
+        for input in [
             "",
             "yesterday",
             "2026-13-01T10:00:00Z",
@@ -320,7 +324,7 @@ mod tests {
             "2026-08-01T10:00:00+0200",
             "2026-08-01T10:00:00é",
         ] {
-            assert_eq!(normalised(text, Precision::Seconds), text);
+            assert_eq!(normalized(input, Precision::Seconds), input);
         }
     }
 
@@ -341,8 +345,8 @@ mod tests {
     }
 
     #[test]
-    fn invalid_times_are_refused_with_the_error_text_of_go() {
-        for (text, why) in [
+    fn invalid_times_are_rejected_with_go_messages() {
+        for (input, detail) in [
             (
                 "x",
                 r#" as "2006-01-02T15:04:05Z07:00": cannot parse "x" as "2006""#,
@@ -383,8 +387,8 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                seconds(text).unwrap_err(),
-                format!("parsing time {text:?}{why}")
+                seconds(input).unwrap_err(),
+                format!("parsing time {input:?}{detail}")
             );
         }
     }

@@ -1,14 +1,14 @@
-//! Definitions of custom kinds, made from the schemas that people wrote.
+//! Builds OpenAPI definitions for custom resources from their CRD schemas.
 
 use crate::json::{Map, Value, json};
-use crate::scheme::kind::Kind;
+use crate::scheme::api_resource::ApiResource;
 
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.";
 
 const CONVENTIONS: &str = "More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md";
 
-/// The words that a schema may have. Others have no meaning, and are left out.
-const WORDS: [&str; 37] = [
+/// The supported schema keywords. All others are dropped.
+const KEYWORDS: [&str; 37] = [
     "additionalProperties",
     "allOf",
     "anyOf",
@@ -44,57 +44,61 @@ const WORDS: [&str; 37] = [
     "x-kubernetes-list-map-keys",
     "x-kubernetes-list-type",
     "x-kubernetes-map-type",
-    OPEN,
+    PRESERVE_UNKNOWN_FIELDS,
     "x-kubernetes-validations",
 ];
 
 const EMBEDDED: &str = "x-kubernetes-embedded-resource";
 const INT_OR_STRING: &str = "x-kubernetes-int-or-string";
-const OPEN: &str = "x-kubernetes-preserve-unknown-fields";
+const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
 
-/// How definitions are written.
+/// The OpenAPI version to generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
-    /// OpenAPI v2. kubectl refuses what it does not find there, so parts that are open have few words.
-    Version2,
+pub(super) enum SpecVersion {
+    /// OpenAPI v2. kubectl rejects fields that the schema does not list, so schemas that preserve unknown fields are
+    /// mostly stripped.
+    V2,
     /// OpenAPI v3.
-    Version3,
+    V3,
 }
 
-/// What all objects have, as upstream describes it: `apiVersion` and `kind`.
+/// Upstream's schemas for `apiVersion` and `kind`.
 pub(super) struct TypeMeta {
     pub(super) api_version: Value,
     pub(super) kind: Value,
 }
 
-/// The name of the definition of a custom kind: `com.example.stable.v1.CronTab`.
-pub(super) fn name_of(kind: &Kind, name: &str) -> String {
-    let mut parts: Vec<&str> = kind.group.rsplit('.').collect();
-    parts.extend([kind.version.as_str(), name]);
+/// Returns the definition name of a custom resource, such as `com.example.stable.v1.CronTab`.
+pub(super) fn definition_name(resource: &ApiResource, name: &str) -> String {
+    let mut parts: Vec<&str> = resource.group.rsplit('.').collect();
+    parts.extend([resource.version.as_str(), name]);
     parts.join(".")
 }
 
-/// Writes the definitions of a custom kind.
-pub(super) struct Writer<'a> {
-    pub(super) form: Form,
+/// Builds the definitions of a custom resource.
+pub(super) struct SchemaBuilder<'a> {
+    pub(super) spec_version: SpecVersion,
     pub(super) types: &'a TypeMeta,
 }
 
-impl Writer<'_> {
-    /// The definition of objects.
-    pub(super) fn object(&self, kind: &Kind) -> Value {
-        let written = kind.custom.as_ref().map(|custom| custom.schema.read());
-        let mut schema = match written {
+impl SchemaBuilder<'_> {
+    /// Returns the definition of the object.
+    pub(super) fn object(&self, resource: &ApiResource) -> Value {
+        let source = resource
+            .custom
+            .as_ref()
+            .map(|custom| custom.schema.to_value());
+        let mut schema = match source {
             Some(Value::Object(schema)) => schema,
             _ => Map::new(),
         };
-        let is_open = schema.get(OPEN) == Some(&Value::Bool(true));
-        // Without a schema, nothing may be listed: clients would take that as all there is.
-        if schema.is_empty() || (is_open && self.form == Form::Version2) {
+        let preserves_unknown = schema.get(PRESERVE_UNKNOWN_FIELDS) == Some(&Value::Bool(true));
+        // Without a schema, list no properties: clients would treat them as the only ones allowed.
+        if schema.is_empty() || (preserves_unknown && self.spec_version == SpecVersion::V2) {
             schema = Map::new();
             schema.insert("type", json!("object"));
         } else {
-            self.refine(&mut schema, false);
+            self.convert(&mut schema, false);
             self.add_meta(
                 &mut schema,
                 self.types.api_version.clone(),
@@ -102,22 +106,22 @@ impl Writer<'_> {
             );
         }
         let mut schema = Value::Object(schema);
-        label(&mut schema, kind, &kind.kind);
+        add_extensions(&mut schema, resource, &resource.kind);
         schema
     }
 
-    /// The definition of lists.
-    pub(super) fn list(&self, kind: &Kind) -> Value {
-        let list = kind.list_kind();
-        let item = self.place() + &name_of(kind, &kind.kind);
+    /// Returns the definition of the list.
+    pub(super) fn list(&self, resource: &ApiResource) -> Value {
+        let list = resource.list_kind();
+        let item = self.ref_prefix() + &definition_name(resource, &resource.kind);
         let mut schema = json!({
-            "description": format!("{list} is a list of {}", kind.kind),
+            "description": format!("{list} is a list of {}", resource.kind),
             "type": "object",
             "required": ["items"],
             "properties": {
                 "apiVersion": self.types.api_version,
                 "items": {
-                    "description": format!("List of {}. {CONVENTIONS}", kind.plural),
+                    "description": format!("List of {}. {CONVENTIONS}", resource.plural),
                     "type": "array",
                     "items": { "$ref": item },
                 },
@@ -125,23 +129,23 @@ impl Writer<'_> {
                 "metadata": self.metadata("ListMeta", &format!("Standard list metadata. {CONVENTIONS}#types-kinds")),
             },
         });
-        label(&mut schema, kind, &list);
+        add_extensions(&mut schema, resource, &list);
         schema
     }
 
-    fn place(&self) -> String {
-        match self.form {
-            Form::Version2 => super::version_2::PLACE.to_owned(),
-            Form::Version3 => super::catalogue::PLACE.to_owned(),
+    fn ref_prefix(&self) -> String {
+        match self.spec_version {
+            SpecVersion::V2 => super::v2::REF_PREFIX.to_owned(),
+            SpecVersion::V3 => super::definitions::REF_PREFIX.to_owned(),
         }
     }
 
-    /// A reference with a description. In version 3, nothing may stand beside a reference.
+    /// Returns a `$ref` with a description. In v3, a `$ref` may not have siblings.
     fn metadata(&self, name: &str, description: &str) -> Value {
-        let reference = format!("{}{META}{name}", self.place());
-        match self.form {
-            Form::Version2 => json!({ "description": description, "$ref": reference }),
-            Form::Version3 => {
+        let reference = format!("{}{META}{name}", self.ref_prefix());
+        match self.spec_version {
+            SpecVersion::V2 => json!({ "description": description, "$ref": reference }),
+            SpecVersion::V3 => {
                 json!({ "description": description, "allOf": [{ "$ref": reference }] })
             }
         }
@@ -158,40 +162,43 @@ impl Writer<'_> {
         }
     }
 
-    /// Rewrites a schema as upstream publishes it. `is_restriction` is whether it only restricts a value.
+    /// Converts a schema to the form that upstream publishes. `is_value_validation` is true inside `allOf`, `anyOf`,
+    /// `oneOf` and `not`.
     ///
-    /// Schemas are no deeper than what [`crate::serializer::decode`] accepts.
-    fn refine(&self, schema: &mut Map, is_restriction: bool) {
-        schema.retain(|word, value| WORDS.contains(&word.as_str()) && says_something(word, value));
-        match self.form {
-            Form::Version2 => simplify(schema),
-            Form::Version3 if !is_restriction => name_types(schema),
-            Form::Version3 => {}
+    /// Recursion is bounded by the nesting limit of the decoder.
+    fn convert(&self, schema: &mut Map, is_value_validation: bool) {
+        schema.retain(|keyword, value| {
+            KEYWORDS.contains(&keyword.as_str()) && is_significant(keyword, value)
+        });
+        match self.spec_version {
+            SpecVersion::V2 => downgrade_to_v2(schema),
+            SpecVersion::V3 if !is_value_validation => unfold_int_or_string(schema),
+            SpecVersion::V3 => {}
         }
-        for word in ["allOf", "anyOf", "oneOf", "not"] {
-            self.refine_below(schema.get_mut(word), true);
+        for keyword in ["allOf", "anyOf", "oneOf", "not"] {
+            self.convert_nested(schema.get_mut(keyword), true);
         }
-        for word in ["items", "additionalProperties"] {
-            self.refine_below(schema.get_mut(word), is_restriction);
+        for keyword in ["items", "additionalProperties"] {
+            self.convert_nested(schema.get_mut(keyword), is_value_validation);
         }
         if let Some(Value::Object(properties)) = schema.get_mut("properties") {
             for property in properties.values_mut() {
-                self.refine_below(Some(property), is_restriction);
+                self.convert_nested(Some(property), is_value_validation);
             }
         }
-        let is = |word: &str| schema.get(word) == Some(&Value::Bool(true));
-        if is(EMBEDDED) && !(is(OPEN) && self.form == Form::Version2) {
+        let is = |keyword: &str| schema.get(keyword) == Some(&Value::Bool(true));
+        if is(EMBEDDED) && !(is(PRESERVE_UNKNOWN_FIELDS) && self.spec_version == SpecVersion::V2) {
             self.add_embedded(schema);
         }
     }
 
-    fn refine_below(&self, value: Option<&mut Value>, is_restriction: bool) {
+    fn convert_nested(&self, value: Option<&mut Value>, is_value_validation: bool) {
         match value {
-            Some(Value::Object(schema)) => self.refine(schema, is_restriction),
+            Some(Value::Object(schema)) => self.convert(schema, is_value_validation),
             Some(Value::Array(schemas)) => {
                 for schema in schemas {
                     if let Value::Object(schema) = schema {
-                        self.refine(schema, is_restriction);
+                        self.convert(schema, is_value_validation);
                     }
                 }
             }
@@ -199,7 +206,7 @@ impl Writer<'_> {
         }
     }
 
-    /// An object in an object has the same fields as any object, and must say what it is.
+    /// Adds the type and object metadata of an embedded resource, and requires `kind` and `apiVersion`.
     fn add_embedded(&self, schema: &mut Map) {
         let api_version = format!(
             "apiVersion defines the versioned schema of this representation of an object. {CONVENTIONS}#resources"
@@ -207,8 +214,8 @@ impl Writer<'_> {
         let kind = format!(
             "kind is a string value representing the type of this object. In CamelCase. {CONVENTIONS}#types-kinds"
         );
-        let text = |description: String| json!({ "description": description, "type": "string" });
-        self.add_meta(schema, text(api_version), text(kind));
+        let string = |description: String| json!({ "description": description, "type": "string" });
+        self.add_meta(schema, string(api_version), string(kind));
         if let Value::Array(required) = schema.entry("required").or_insert_with(|| json!([])) {
             for name in ["kind", "apiVersion"] {
                 if !required.iter().any(|one| one == name) {
@@ -219,19 +226,19 @@ impl Writer<'_> {
     }
 }
 
-fn says_something(word: &str, value: &Value) -> bool {
+fn is_significant(keyword: &str, value: &Value) -> bool {
     match value {
         Value::Null => false,
-        Value::Bool(false) => ["additionalProperties", "default", "example"].contains(&word),
-        Value::String(text) => !text.is_empty() || ["default", "example"].contains(&word),
-        Value::Array(items) => !items.is_empty() || ["default", "example"].contains(&word),
-        Value::Object(entries) => word != "properties" || !entries.is_empty(),
+        Value::Bool(false) => ["additionalProperties", "default", "example"].contains(&keyword),
+        Value::String(string) => !string.is_empty() || ["default", "example"].contains(&keyword),
+        Value::Array(items) => !items.is_empty() || ["default", "example"].contains(&keyword),
+        Value::Object(entries) => keyword != "properties" || !entries.is_empty(),
         _ => true,
     }
 }
 
-/// A number or text names its types, for clients that do not know the word for it.
-fn name_types(schema: &mut Map) {
+/// Adds an explicit `anyOf` for clients that do not know `x-kubernetes-int-or-string`.
+fn unfold_int_or_string(schema: &mut Map) {
     if schema.get(INT_OR_STRING) != Some(&Value::Bool(true)) {
         return;
     }
@@ -249,24 +256,28 @@ fn name_types(schema: &mut Map) {
     }
 }
 
-/// Leaves out what version 2 does not have, and what kubectl misunderstands there.
-fn simplify(schema: &mut Map) {
-    let mut remove = |words: &[&str]| words.iter().for_each(|word| drop(schema.remove(word)));
+/// Removes keywords that v2 does not support or that kubectl misinterprets.
+fn downgrade_to_v2(schema: &mut Map) {
+    let mut remove = |keywords: &[&str]| {
+        keywords
+            .iter()
+            .for_each(|keyword| drop(schema.remove(keyword)))
+    };
     remove(&["allOf", "anyOf", "oneOf", "not"]);
-    let is = |schema: &Map, word: &str| schema.get(word) == Some(&Value::Bool(true));
+    let is = |schema: &Map, keyword: &str| schema.get(keyword) == Some(&Value::Bool(true));
     if is(schema, "nullable") {
-        for word in ["type", "nullable", "items", "properties"] {
-            schema.remove(word);
+        for keyword in ["type", "nullable", "items", "properties"] {
+            schema.remove(keyword);
         }
     }
-    let is_open = is(schema, OPEN);
-    if is_open {
+    let preserves_unknown = is(schema, PRESERVE_UNKNOWN_FIELDS);
+    if preserves_unknown {
         schema.remove("items");
         schema.remove("properties");
     }
     let is_typed = |name: &str| schema.get("type").is_some_and(|value| value == name);
     let has_no_items = is_typed("array") && !schema.contains_key("items");
-    if has_no_items || (is_open && is_typed("object")) {
+    if has_no_items || (preserves_unknown && is_typed("object")) {
         schema.remove("type");
     }
     let may_be_null = |schema: &Value| schema["nullable"] == Value::Bool(true);
@@ -286,12 +297,12 @@ fn simplify(schema: &mut Map) {
     }
 }
 
-/// Says which kind a definition is of, and what its objects can be selected by.
-fn label(schema: &mut Value, kind: &Kind, name: &str) {
-    let known = json!({ "group": kind.group, "version": kind.version, "kind": name });
-    schema["x-kubernetes-group-version-kind"] = json!([known]);
-    if !kind.selectable.is_empty() {
-        let fields = kind.selectable.iter();
+/// Adds the group-version-kind and selectable-fields extensions.
+fn add_extensions(schema: &mut Value, resource: &ApiResource, name: &str) {
+    let gvk = json!({ "group": resource.group, "version": resource.version, "kind": name });
+    schema["x-kubernetes-group-version-kind"] = json!([gvk]);
+    if !resource.selectable.is_empty() {
+        let fields = resource.selectable.iter();
         let fields = fields.map(|field| json!({ "fieldPath": field }));
         schema["x-kubernetes-selectable-fields"] = fields.collect();
     }

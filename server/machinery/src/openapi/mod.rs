@@ -1,75 +1,75 @@
-//! OpenAPI documents of what is served, made from the kinds and upstream's definitions.
+//! Generates the OpenAPI documents from the served resources and upstream's definitions.
 //!
-//! `operations` has the requests that each kind supports; `version_3` and `version_2` write them down in their formats.
-//! `catalogue` has the definitions that all of them refer to, and `custom` makes those of custom kinds. `protobuf`
-//! writes version 2 in binary form, with parts in `yaml`.
+//! `operations` lists the operations of each resource, and `v2` and `v3` render them. `definitions` holds the schemas
+//! that they reference, and `custom` builds those of custom resources. `protobuf` encodes the v2 document, with some
+//! values in `yaml`.
 
-mod catalogue;
 mod custom;
+mod definitions;
 mod operations;
 mod protobuf;
-mod version_2;
-mod version_3;
+mod v2;
+mod v3;
 mod yaml;
 
 use std::collections::HashMap;
 
-use catalogue::Catalogue;
-use custom::Form;
+use custom::SpecVersion;
+use definitions::Definitions;
 use operations::Operation;
 
 use crate::json::{Map, Value, json};
-use crate::scheme::kind::{Kind, Kinds};
+use crate::scheme::api_resource::{ApiResource, Scheme};
 
-/// The version of Kubernetes whose API this is.
+/// The Kubernetes version whose API is served.
 const VERSION: &str = "v1.37.0";
 
-/// Names of all documents: `api/v1`, `apis/apps/v1` and so on.
-pub fn names(kinds: &Kinds) -> Vec<String> {
+/// Returns the names of all documents: `api/v1`, `apis/apps/v1` and so on.
+pub fn names(kinds: &Scheme) -> Vec<String> {
     let groups = groups(kinds).into_iter();
-    groups.map(|kinds| name_of(kinds[0])).collect()
+    groups.map(|kinds| document_name(kinds[0])).collect()
 }
 
-/// The OpenAPI v3 document of a group version; `None` if nothing is served there. This is quick for custom kinds, and slow
-/// for those that ship with the binary: to get all documents, call [`documents`].
-pub fn document(kinds: &Kinds, name: &str) -> Option<Value> {
+/// Returns the OpenAPI v3 document of a group version, or `None` if it is not served. This is fast for custom resources
+/// and slow for built-in ones, so use [`documents`] to get all of them.
+pub fn document(kinds: &Scheme, name: &str) -> Option<Value> {
     let kinds = kinds.all().iter().map(AsRef::as_ref);
-    let served: Vec<&Kind> = kinds.filter(|kind| name_of(kind) == name).collect();
-    let catalogue = match served.iter().all(|kind| kind.custom.is_some()) {
+    let served: Vec<&ApiResource> = kinds.filter(|kind| document_name(kind) == name).collect();
+    let defs = match served.iter().all(|kind| kind.custom.is_some()) {
         _ if served.is_empty() => return None,
-        true => Catalogue::common().clone(),
-        false => Catalogue::builtin(),
+        true => Definitions::common().clone(),
+        false => Definitions::builtin(),
     };
-    let catalogue = catalogue.with(served.iter().copied(), Form::Version3);
-    Some(version_3::document(&catalogue, &served))
+    let defs = defs.with(served.iter().copied(), SpecVersion::V3);
+    Some(v3::document(&defs, &served))
 }
 
-/// The OpenAPI v3 documents of all group versions, each with its name.
-pub fn documents(kinds: &Kinds) -> Vec<(String, Value)> {
+/// Returns the OpenAPI v3 documents of all group versions with their names.
+pub fn documents(kinds: &Scheme) -> Vec<(String, Value)> {
     let mut builtin = None;
-    let document = |kinds: Vec<&Kind>| {
-        let name = name_of(kinds[0]);
+    let document = |kinds: Vec<&ApiResource>| {
+        let name = document_name(kinds[0]);
         let own = kinds.iter().copied();
         if kinds.iter().all(|kind| kind.custom.is_some()) {
-            let catalogue = Catalogue::common().clone().with(own, Form::Version3);
-            return (name, version_3::document(&catalogue, &kinds));
+            let defs = Definitions::common().clone().with(own, SpecVersion::V3);
+            return (name, v3::document(&defs, &kinds));
         }
-        let catalogue = builtin.take().unwrap_or_else(Catalogue::builtin);
-        let catalogue = builtin.insert(catalogue.with(own, Form::Version3));
-        (name, version_3::document(catalogue, &kinds))
+        let defs = builtin.take().unwrap_or_else(Definitions::builtin);
+        let defs = builtin.insert(defs.with(own, SpecVersion::V3));
+        (name, v3::document(defs, &kinds))
     };
     groups(kinds).into_iter().map(document).collect()
 }
 
-/// The kinds of each group version, in the order in which these first appear.
-fn groups(kinds: &Kinds) -> Vec<Vec<&Kind>> {
-    let mut groups: Vec<Vec<&Kind>> = Vec::new();
-    let mut places = HashMap::new();
+/// Groups resources by group version, in order of first appearance.
+fn groups(kinds: &Scheme) -> Vec<Vec<&ApiResource>> {
+    let mut groups: Vec<Vec<&ApiResource>> = Vec::new();
+    let mut indices = HashMap::new();
     for kind in kinds.all().iter().map(AsRef::as_ref) {
-        let place = *places
+        let index = *indices
             .entry((&kind.group, &kind.version))
             .or_insert(groups.len());
-        match groups.get_mut(place) {
+        match groups.get_mut(index) {
             Some(group) => group.push(kind),
             None => groups.push(vec![kind]),
         }
@@ -77,7 +77,7 @@ fn groups(kinds: &Kinds) -> Vec<Vec<&Kind>> {
     groups
 }
 
-/// `/openapi/v3`: the address of each document, which has the document's hash in it.
+/// Returns the `/openapi/v3` index: the URL of each document, including its hash.
 pub fn index(documents: &[(String, String)]) -> Value {
     let paths: Map = documents
         .iter()
@@ -89,43 +89,43 @@ pub fn index(documents: &[(String, String)]) -> Value {
     json!({ "paths": paths })
 }
 
-/// `/openapi/v2` as JSON.
-pub fn version_2(kinds: &Kinds) -> Value {
+/// Returns `/openapi/v2` as JSON.
+pub fn v2_json(kinds: &Scheme) -> Value {
     let all = kinds.all().iter().map(AsRef::as_ref);
-    let catalogue = Catalogue::builtin().with(all, Form::Version2);
-    version_2::document(&catalogue, kinds)
+    let defs = Definitions::builtin().with(all, SpecVersion::V2);
+    v2::document(&defs, kinds)
 }
 
-/// `/openapi/v2` as `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`, which kubectl asks for.
-pub fn version_2_protobuf(kinds: &Kinds) -> Vec<u8> {
-    protobuf::document(&version_2(kinds))
+/// Returns `/openapi/v2` as `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`, which kubectl requests.
+pub fn v2_protobuf(kinds: &Scheme) -> Vec<u8> {
+    protobuf::document(&v2_json(kinds))
 }
 
-/// The name of the document that a kind is in.
-pub fn name_of(kind: &Kind) -> String {
-    match kind.group.as_str() {
-        "" => format!("api/{}", kind.version),
-        group => format!("apis/{group}/{}", kind.version),
+/// Returns the name of the document that contains a resource.
+pub fn document_name(resource: &ApiResource) -> String {
+    match resource.group.as_str() {
+        "" => format!("api/{}", resource.version),
+        group => format!("apis/{group}/{}", resource.version),
     }
 }
 
-/// Upstream publishes documents of custom kinds under another title.
-fn info(kinds: &[&Kind]) -> Value {
+/// Returns the `info` object. Upstream uses a different title for custom resources.
+fn info(kinds: &[&ApiResource]) -> Value {
     match kinds.iter().all(|kind| kind.custom.is_some()) {
         true => json!({ "title": "Kubernetes CRD Swagger", "version": "v0.1.0" }),
         false => json!({ "title": "Kubernetes", "version": VERSION }),
     }
 }
 
-/// The paths of some kinds. `write` turns an operation into the format of the document.
+/// Returns the `paths` object. `write` renders an operation in the document's format.
 fn paths<'a>(
-    catalogue: &Catalogue,
-    kinds: impl Iterator<Item = &'a Kind>,
+    defs: &Definitions,
+    kinds: impl Iterator<Item = &'a ApiResource>,
     write: impl Fn(&Operation) -> Value,
     parameters: impl Fn(&Operation) -> Value,
 ) -> Map {
     let mut paths = Map::new();
-    let operations = kinds.flat_map(|kind| operations::of_kind(catalogue, kind));
+    let operations = kinds.flat_map(|kind| operations::for_resource(defs, kind));
     for operation in operations {
         let item = paths
             .entry(operation.path.clone())

@@ -1,179 +1,178 @@
-//! The requests that a kind supports: its verbs as operations on paths, with what goes in and out, for all formats.
+//! Maps the verbs of a resource to operations, independently of the OpenAPI version.
 
-use super::catalogue::Catalogue;
+use super::definitions::Definitions;
 use crate::json::{Value, json};
-use crate::scheme::kind::{Kind, Subresource};
-use crate::scheme::schema::Schemas;
+use crate::scheme::api_resource::{ApiResource, Subresource};
+use crate::scheme::schema::Models;
 
 /// One method on one path.
 pub(super) struct Operation {
-    /// With the names of parameters in braces.
+    /// The path template, with parameters in braces.
     pub(super) path: String,
-    /// As OpenAPI writes it: `get`.
+    /// The lowercase HTTP method.
     pub(super) method: &'static str,
-    /// `x-kubernetes-action`; none if it is about no object.
+    /// `x-kubernetes-action`; `None` for discovery.
     pub(super) action: Option<&'static str>,
-    /// Unique among all.
+    /// The unique `operationId`.
     pub(super) id: String,
-    /// For people.
+    /// A human-readable description.
     pub(super) description: String,
-    /// What operations are grouped by: `apps_v1`.
+    /// The tag that groups operations, such as `apps_v1`.
     pub(super) tag: String,
-    /// `x-kubernetes-group-version-kind`; null if it is about no object.
-    pub(super) about: Value,
-    /// Parameters in the path, each with its description.
-    pub(super) places: Vec<(&'static str, String)>,
-    /// Parameters in the query.
+    /// `x-kubernetes-group-version-kind`; null for discovery.
+    pub(super) gvk: Value,
+    /// The names and descriptions of the path parameters.
+    pub(super) path_parameters: Vec<(&'static str, String)>,
+    /// The query parameters.
     pub(super) parameters: Vec<&'static Parameter>,
-    /// The body of the request.
+    /// The request body.
     pub(super) body: Option<Body>,
-    /// The definition of the answer; `None` for plain text.
-    pub(super) answer: Option<String>,
-    /// The possible status codes of the answer.
+    /// The definition name of the response; `None` for plain text.
+    pub(super) response: Option<String>,
+    /// The possible response codes.
     pub(super) codes: &'static [(u16, &'static str)],
-    /// Whether the answer may be a stream.
+    /// Whether the response can be a watch stream.
     pub(super) is_watchable: bool,
 }
 
-/// The body of a request.
+/// A request body.
 pub(super) struct Body {
-    /// Name of its definition.
+    /// The definition name.
     pub(super) definition: String,
-    /// The media types that are accepted.
+    /// The accepted media types.
     pub(super) media: &'static [&'static str],
-    /// Whether it must be there.
     pub(super) is_required: bool,
 }
 
-/// A parameter in the query.
+/// A query parameter.
 pub(super) struct Parameter {
     pub(super) name: &'static str,
-    /// Its type, as schemas name it.
-    pub(super) shape: &'static str,
+    /// The OpenAPI type.
+    pub(super) schema_type: &'static str,
     pub(super) description: &'static str,
-    /// Actions that have it.
+    /// The actions that accept it.
     actions: &'static [&'static str],
 }
 
 /// The parameter that every path has.
 pub(super) const PRETTY: Parameter = Parameter {
     name: "pretty",
-    shape: "string",
+    schema_type: "string",
     description: "If 'true', then the output is pretty printed.",
     actions: &[],
 };
 
-/// All other parameters, by name. kubectl looks for `dryRun` and `fieldValidation` on patches, and asks the server to
-/// validate only if it finds the latter.
+/// All other parameters, sorted by name. kubectl checks patch operations for `dryRun` and `fieldValidation`, and uses
+/// server-side field validation only if it finds the latter.
 static PARAMETERS: [Parameter; 18] = [
     Parameter {
         name: "allowWatchBookmarks",
-        shape: "boolean",
+        schema_type: "boolean",
         description: "Whether a watch may send events of type BOOKMARK.",
         actions: &["list"],
     },
     Parameter {
         name: "continue",
-        shape: "string",
-        description: "The token of an earlier list that was not complete; this list continues after it.",
+        schema_type: "string",
+        description: "The continue token from a previous paginated list response.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "dryRun",
-        shape: "string",
+        schema_type: "string",
         description: "If 'All', the request is processed, but nothing is stored.",
         actions: &["post", "put", "patch", "delete", "deletecollection"],
     },
     Parameter {
         name: "fieldManager",
-        shape: "string",
-        description: "Name of who makes the change, at most 128 printable characters. Required for apply patches.",
+        schema_type: "string",
+        description: "Name of the actor that makes the change, at most 128 printable characters. Required for apply patches.",
         actions: &["post", "put", "patch"],
     },
     Parameter {
         name: "fieldSelector",
-        shape: "string",
-        description: "Fields that objects must have to be selected. Defaults to everything.",
+        schema_type: "string",
+        description: "A selector to restrict the returned objects by their fields. Defaults to everything.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "fieldValidation",
-        shape: "string",
-        description: "What to do about unknown and duplicate fields: 'Ignore' drops them, 'Warn' says so in warnings, \
-                      'Strict' refuses the request. Defaults to 'Warn'.",
+        schema_type: "string",
+        description: "How to handle unknown and duplicate fields: 'Ignore' drops them, 'Warn' returns warnings, \
+                      'Strict' rejects the request. Defaults to 'Warn'.",
         actions: &["post", "put", "patch"],
     },
     Parameter {
         name: "force",
-        shape: "boolean",
-        description: "Whether an apply patch takes fields over that others manage. Other patches must not have it.",
+        schema_type: "boolean",
+        description: "Whether an apply patch takes ownership of conflicting fields. Must be unset for other patches.",
         actions: &["patch"],
     },
     Parameter {
         name: "gracePeriodSeconds",
-        shape: "integer",
-        description: "Seconds until the object is deleted; zero is at once. Defaults to what the object says.",
+        schema_type: "integer",
+        description: "Seconds until the object is deleted; zero means immediately. Defaults to a per-object value.",
         actions: &["delete", "deletecollection"],
     },
     Parameter {
         name: "ignoreStoreReadErrorWithClusterBreakingPotential",
-        shape: "boolean",
-        description: "Whether to delete an object that cannot be read any more.",
+        schema_type: "boolean",
+        description: "Whether to delete an object that is corrupt.",
         actions: &["delete", "deletecollection"],
     },
     Parameter {
         name: "labelSelector",
-        shape: "string",
-        description: "Labels that objects must have to be selected. Defaults to everything.",
+        schema_type: "string",
+        description: "A selector to restrict the returned objects by their labels. Defaults to everything.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "limit",
-        shape: "integer",
-        description: "How many objects to answer with at most; the rest follows by 'continue'.",
+        schema_type: "integer",
+        description: "The maximum number of objects to return. Use 'continue' to retrieve the rest.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "orphanDependents",
-        shape: "boolean",
-        description: "Deprecated: use 'propagationPolicy'. Whether dependents stay.",
+        schema_type: "boolean",
+        description: "Deprecated: use 'propagationPolicy'. Whether dependents are orphaned.",
         actions: &["delete", "deletecollection"],
     },
     Parameter {
         name: "propagationPolicy",
-        shape: "string",
-        description: "What becomes of dependents: 'Orphan' keeps them, 'Background' deletes them afterwards, \
+        schema_type: "string",
+        description: "How dependents are garbage collected: 'Orphan' keeps them, 'Background' deletes them afterwards, \
                       'Foreground' deletes them first.",
         actions: &["delete", "deletecollection"],
     },
     Parameter {
         name: "resourceVersion",
-        shape: "string",
-        description: "Which version to answer from, or to watch from. Defaults to the newest.",
+        schema_type: "string",
+        description: "The resource version to read at or to watch from. Defaults to the most recent.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "resourceVersionMatch",
-        shape: "string",
-        description: "How to take 'resourceVersion': 'Exact' or 'NotOlderThan'.",
+        schema_type: "string",
+        description: "How to interpret 'resourceVersion': 'Exact' or 'NotOlderThan'.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "sendInitialEvents",
-        shape: "boolean",
-        description: "Whether a watch begins with what there is, as events of type ADDED, and a bookmark at their end.",
+        schema_type: "boolean",
+        description: "Whether a watch begins with ADDED events for the current state, followed by a bookmark.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "timeoutSeconds",
-        shape: "integer",
-        description: "Seconds after which a list or watch ends, whatever happens.",
+        schema_type: "integer",
+        description: "Timeout of the list or watch in seconds, regardless of activity.",
         actions: &["list", "deletecollection"],
     },
     Parameter {
         name: "watch",
-        shape: "boolean",
-        description: "Whether to answer with changes as they happen.",
+        schema_type: "boolean",
+        description: "Whether to return a stream of changes.",
         actions: &["list"],
     },
 ];
@@ -191,29 +190,29 @@ const PATCHES: [&str; 4] = [
     "application/strategic-merge-patch+json",
 ];
 
-/// All operations of a kind.
-pub(super) fn of_kind(catalogue: &Catalogue, kind: &Kind) -> Vec<Operation> {
-    let builder = Builder { catalogue, kind };
+/// Returns all operations of a resource.
+pub(super) fn for_resource(defs: &Definitions, kind: &ApiResource) -> Vec<Operation> {
+    let builder = Builder { defs, kind };
     let mut operations = vec![builder.discovery()];
-    // A watch is a list with a parameter.
+    // A watch is a list with `watch=true`.
     for verb in kind.verbs.iter().filter(|verb| *verb != "watch") {
         operations.push(builder.operation(verb, None, kind.namespaced));
     }
-    if kind.namespaced && kind.offers("list") {
+    if kind.namespaced && kind.supports_verb("list") {
         operations.push(builder.operation("list", None, false));
     }
-    for part in &kind.subresources {
-        for verb in &part.verbs {
-            operations.push(builder.operation(verb, Some(part), kind.namespaced));
+    for subresource in &kind.subresources {
+        for verb in &subresource.verbs {
+            operations.push(builder.operation(verb, Some(subresource), kind.namespaced));
         }
     }
     operations
 }
 
-/// Makes the operations of a kind.
+/// Builds the operations of a resource.
 struct Builder<'a> {
-    catalogue: &'a Catalogue,
-    kind: &'a Kind,
+    defs: &'a Definitions,
+    kind: &'a ApiResource,
 }
 
 impl Builder<'_> {
@@ -224,7 +223,7 @@ impl Builder<'_> {
         }
     }
 
-    /// `apps`, `core`, `rbacAuthorization`.
+    /// Returns the group as used in identifiers: `apps`, `core`, `rbacAuthorization`.
     fn group(&self) -> String {
         let group = match self.kind.group.as_str() {
             "" => "core",
@@ -232,19 +231,19 @@ impl Builder<'_> {
         };
         let mut parts = group.split(['.', '-']);
         let first = parts.next().unwrap_or_default().to_owned();
-        parts.fold(first, |name, part| name + &capitalised(part))
+        parts.fold(first, |name, subresource| name + &capitalize(subresource))
     }
 
     fn tag(&self) -> String {
         format!("{}_{}", self.group(), self.kind.version)
     }
 
-    /// `AppsV1`.
+    /// Returns a name such as `AppsV1`.
     fn group_version(&self) -> String {
-        capitalised(&self.group()) + &capitalised(&self.kind.version)
+        capitalize(&self.group()) + &capitalize(&self.kind.version)
     }
 
-    /// Lists the kinds. Every kind adds this operation again, always the same.
+    /// Returns the discovery operation. Every resource in a group version adds an identical one.
     fn discovery(&self) -> Operation {
         Operation {
             path: self.root(),
@@ -253,11 +252,11 @@ impl Builder<'_> {
             id: format!("get{}APIResources", self.group_version()),
             description: "get available resources".to_owned(),
             tag: self.tag(),
-            about: Value::Null,
-            places: Vec::new(),
+            gvk: Value::Null,
+            path_parameters: Vec::new(),
             parameters: Vec::new(),
             body: None,
-            answer: Some(format!("{META}APIResourceList")),
+            response: Some(format!("{META}APIResourceList")),
             codes: &[OK],
             is_watchable: false,
         }
@@ -266,35 +265,36 @@ impl Builder<'_> {
     fn operation(
         &self,
         verb: &str,
-        part: Option<&Subresource>,
+        subresource: Option<&Subresource>,
         is_in_namespace: bool,
     ) -> Operation {
         let kind = self.kind;
-        let is_of_one = part.is_some() || matches!(verb, "get" | "update" | "patch" | "delete");
+        let is_named =
+            subresource.is_some() || matches!(verb, "get" | "update" | "patch" | "delete");
         let mut path = self.root();
-        let mut places = Vec::new();
+        let mut path_parameters = Vec::new();
         if is_in_namespace {
             path += "namespaces/{namespace}/";
-            places.push((
+            path_parameters.push((
                 "namespace",
                 "object name and auth scope, such as for teams and projects".to_owned(),
             ));
         }
         path += &kind.plural;
-        if is_of_one {
+        if is_named {
             path += "/{name}";
-            places.push(("name", format!("name of the {}", kind.kind)));
+            path_parameters.push(("name", format!("name of the {}", kind.kind)));
         }
-        if let Some(part) = part {
+        if let Some(subresource) = subresource {
             path += "/";
-            path += &part.name;
+            path += &subresource.name;
         }
 
-        let (group, version, name) = match part {
-            Some(part) => (
-                part.group.as_deref().unwrap_or(&kind.group),
-                part.version.as_deref().unwrap_or(&kind.version),
-                part.kind.as_deref().unwrap_or(&kind.kind),
+        let (group, version, name) = match subresource {
+            Some(subresource) => (
+                subresource.group.as_deref().unwrap_or(&kind.group),
+                subresource.version.as_deref().unwrap_or(&kind.version),
+                subresource.kind.as_deref().unwrap_or(&kind.kind),
             ),
             None => (
                 kind.group.as_str(),
@@ -302,10 +302,10 @@ impl Builder<'_> {
                 kind.kind.as_str(),
             ),
         };
-        let definition = self.catalogue.name(group, version, name).map(str::to_owned);
-        // Options of a connection are in the query, and have no definition.
-        let is_connection = definition.is_none();
-        let (method, mut action, word) = match verb {
+        let definition = self.defs.name(group, version, name).map(str::to_owned);
+        // Connect options are query parameters and have no definition.
+        let is_connect = definition.is_none();
+        let (method, mut action, id_verb) = match verb {
             "create" => ("post", "post", "create"),
             "update" => ("put", "put", "replace"),
             "patch" => ("patch", "patch", "patch"),
@@ -314,11 +314,11 @@ impl Builder<'_> {
             "list" => ("get", "list", "list"),
             _ => ("get", "get", "read"),
         };
-        if is_connection {
+        if is_connect {
             action = "connect";
         }
         let status = || Some(format!("{META}Status"));
-        let (answer, codes): (_, &[_]) = match action {
+        let (response, codes): (_, &[_]) = match action {
             "connect" => (None, &[OK]),
             "post" => (definition.clone(), &[OK, CREATED, ACCEPTED]),
             "put" | "patch" => (definition.clone(), &[OK, CREATED]),
@@ -326,7 +326,7 @@ impl Builder<'_> {
             "delete" => (status(), &[OK, ACCEPTED]),
             "deletecollection" => (status(), &[OK]),
             "list" => {
-                let list = self.catalogue.name(group, version, &kind.list_kind());
+                let list = self.defs.name(group, version, &kind.list_kind());
                 (list.map(str::to_owned), &[OK])
             }
             _ => (definition.clone(), &[OK]),
@@ -335,21 +335,28 @@ impl Builder<'_> {
             path,
             method,
             action: Some(action),
-            id: self.id(verb, word, method, part, is_in_namespace, is_connection),
-            description: describe(action, &kind.kind, part),
+            id: self.id(
+                verb,
+                id_verb,
+                method,
+                subresource,
+                is_in_namespace,
+                is_connect,
+            ),
+            description: describe(action, &kind.kind, subresource),
             tag: self.tag(),
-            about: json!({ "group": group, "version": version, "kind": name }),
-            places,
+            gvk: json!({ "group": group, "version": version, "kind": name }),
+            path_parameters,
             parameters: parameters(action),
             body: self.body(action, definition),
-            answer,
+            response,
             codes,
             is_watchable: action == "list",
         }
     }
 
     fn body(&self, action: &str, definition: Option<String>) -> Option<Body> {
-        let of_meta = |name: &str| format!("{META}{name}");
+        let meta = |name: &str| format!("{META}{name}");
         match action {
             "post" | "put" => Some(Body {
                 definition: definition?,
@@ -357,12 +364,12 @@ impl Builder<'_> {
                 is_required: true,
             }),
             "patch" => Some(Body {
-                definition: of_meta("Patch"),
+                definition: meta("Patch"),
                 media: self.patches(),
                 is_required: true,
             }),
             "delete" | "deletecollection" => Some(Body {
-                definition: of_meta("DeleteOptions"),
+                definition: meta("DeleteOptions"),
                 media: &["*/*"],
                 is_required: false,
             }),
@@ -370,32 +377,32 @@ impl Builder<'_> {
         }
     }
 
-    /// Strategic patches need to know which lists merge. For custom kinds, that is unknown.
+    /// Returns the supported patch types. Strategic merge patch needs list merge keys, which custom resources lack.
     fn patches(&self) -> &'static [&'static str] {
         let kind = self.kind;
         let is_known = kind.custom.is_none()
-            && Schemas::builtin()
-                .of_kind(&kind.group, &kind.version, &kind.kind)
+            && Models::builtin()
+                .by_gvk(&kind.group, &kind.version, &kind.kind)
                 .is_some();
         if is_known { &PATCHES } else { &PATCHES[..3] }
     }
 
-    /// `readAppsV1NamespacedDeploymentScale`, `listAppsV1DeploymentForAllNamespaces`,
-    /// `deleteAppsV1CollectionNamespacedDeployment`, `connectCoreV1PostNamespacedPodExec`.
+    /// Returns an `operationId` such as `readAppsV1NamespacedDeploymentScale`, `listAppsV1DeploymentForAllNamespaces`,
+    /// `deleteAppsV1CollectionNamespacedDeployment` or `connectCoreV1PostNamespacedPodExec`.
     fn id(
         &self,
         verb: &str,
-        word: &str,
+        id_verb: &str,
         method: &str,
-        part: Option<&Subresource>,
+        subresource: Option<&Subresource>,
         is_in_namespace: bool,
-        is_connection: bool,
+        is_connect: bool,
     ) -> String {
         let kind = self.kind;
-        let mut id = if is_connection {
-            format!("connect{}{}", self.group_version(), capitalised(method))
+        let mut id = if is_connect {
+            format!("connect{}{}", self.group_version(), capitalize(method))
         } else {
-            word.to_owned() + &self.group_version()
+            id_verb.to_owned() + &self.group_version()
         };
         if verb == "deletecollection" {
             id += "Collection";
@@ -404,8 +411,8 @@ impl Builder<'_> {
             id += "Namespaced";
         }
         id += &kind.kind;
-        if let Some(part) = part {
-            id += &capitalised(&part.name);
+        if let Some(subresource) = subresource {
+            id += &capitalize(&subresource.name);
         } else if kind.namespaced && !is_in_namespace {
             id += "ForAllNamespaces";
         }
@@ -413,13 +420,13 @@ impl Builder<'_> {
     }
 }
 
-fn describe(action: &str, kind: &str, part: Option<&Subresource>) -> String {
-    let what = match part {
-        Some(part) => format!("{} of the specified {kind}", part.name),
+fn describe(action: &str, kind: &str, subresource: Option<&Subresource>) -> String {
+    let what = match subresource {
+        Some(subresource) => format!("{} of the specified {kind}", subresource.name),
         None => format!("the specified {kind}"),
     };
-    match (action, part) {
-        ("post", Some(part)) => format!("create {} of a {kind}", part.name),
+    match (action, subresource) {
+        ("post", Some(subresource)) => format!("create {} of a {kind}", subresource.name),
         ("post", None) => format!("create a {kind}"),
         ("put", _) => format!("replace {what}"),
         ("patch", _) => format!("partially update {what}"),
@@ -431,16 +438,16 @@ fn describe(action: &str, kind: &str, part: Option<&Subresource>) -> String {
     }
 }
 
-/// The parameters of an action. Connections have none: there are no nodes to connect to, so they are refused.
+/// Returns the query parameters of an action. None are listed for `connect`.
 pub(super) fn parameters(action: &str) -> Vec<&'static Parameter> {
     let all = PARAMETERS.iter();
     all.filter(|parameter| parameter.actions.contains(&action))
         .collect()
 }
 
-fn capitalised(name: &str) -> String {
-    let mut letters = name.chars();
-    letters.next().map_or_else(String::new, |first| {
-        first.to_ascii_uppercase().to_string() + letters.as_str()
+fn capitalize(name: &str) -> String {
+    let mut chars = name.chars();
+    chars.next().map_or_else(String::new, |first| {
+        first.to_ascii_uppercase().to_string() + chars.as_str()
     })
 }

@@ -1,162 +1,165 @@
-//! Writes a document of version 2 in protobuf: the messages of gnostic's `OpenAPIv2.proto`, as kube-apiserver sends them.
+//! Encodes the v2 document with gnostic's `OpenAPIv2.proto`, as kube-apiserver does.
 //!
-//! The tables have what [`super::version_2`] writes and what schemas may have. Extensions, defaults and the like are
-//! YAML there, which `yaml` writes.
+//! The field tables cover the output of [`super::v2`] and all schema keywords. Extensions, defaults and similar values
+//! are embedded as YAML.
 
 use super::yaml;
 use crate::json::{Map, Value};
 use crate::serializer::encode::protobuf::{bytes, varint};
 
-/// A field: its number, its name in JSON, and what it is in protobuf.
-type Field = (u32, &'static str, How);
+/// A field's number, JSON name and encoding.
+type Field = (u32, &'static str, Encoding);
 
-/// How a value is written.
+/// The protobuf encoding of a JSON value.
 #[derive(Clone, Copy)]
-enum How {
-    Text,
-    Whole,
-    Number,
-    True,
-    /// Any value, as YAML.
+enum Encoding {
+    String,
+    Integer,
+    Double,
+    Bool,
+    /// An arbitrary value, as YAML.
     Any,
-    /// One text or many.
+    /// A string or a list of strings.
     Types,
     Schema,
-    /// A schema, or whether anything is allowed.
-    SchemaOr,
+    /// A schema or a boolean.
+    SchemaOrBool,
     Parameter,
     Message(&'static [Field]),
-    /// A message that has the value as its field of this number.
-    Within(u32, &'static How),
-    /// A message for the entries of an object. Each becomes a message with a name and a value, in the field of this number.
-    Named(u32, &'static How),
-    /// Each value of a list.
-    Each(&'static How),
+    /// A wrapper message that holds the value in the field with this number.
+    Wrapped(u32, &'static Encoding),
+    /// A message for an object. Each entry becomes a name-value message in the field with this number.
+    Named(u32, &'static Encoding),
+    /// A repeated field.
+    Repeated(&'static Encoding),
 }
 
-/// The field that has all extensions: names that begin with `x-`.
+/// The pseudo-field for all vendor extensions, whose names start with `x-`.
 const EXTENSIONS: &str = "x-";
 
 const DOCUMENT: &[Field] = &[
-    (1, "swagger", How::Text),
-    (2, "info", How::Message(INFO)),
-    (8, "paths", How::Named(2, &How::Message(PATH))),
-    (9, "definitions", How::Named(1, &How::Schema)),
+    (1, "swagger", Encoding::String),
+    (2, "info", Encoding::Message(INFO)),
+    (8, "paths", Encoding::Named(2, &Encoding::Message(PATH))),
+    (9, "definitions", Encoding::Named(1, &Encoding::Schema)),
     (
         12,
         "security",
-        How::Each(&How::Named(1, &How::Within(1, &How::Each(&How::Text)))),
+        Encoding::Repeated(&Encoding::Named(
+            1,
+            &Encoding::Wrapped(1, &Encoding::Repeated(&Encoding::String)),
+        )),
     ),
     (
         13,
         "securityDefinitions",
-        How::Named(1, &How::Within(2, &How::Message(KEY))),
+        Encoding::Named(1, &Encoding::Wrapped(2, &Encoding::Message(KEY))),
     ),
 ];
 
 const INFO: &[Field] = &[
-    (1, "title", How::Text),
-    (2, "version", How::Text),
-    (3, "description", How::Text),
+    (1, "title", Encoding::String),
+    (2, "version", Encoding::String),
+    (3, "description", Encoding::String),
 ];
 
 const KEY: &[Field] = &[
-    (1, "type", How::Text),
-    (2, "name", How::Text),
-    (3, "in", How::Text),
-    (4, "description", How::Text),
+    (1, "type", Encoding::String),
+    (2, "name", Encoding::String),
+    (3, "in", Encoding::String),
+    (4, "description", Encoding::String),
 ];
 
 const PATH: &[Field] = &[
-    (2, "get", How::Message(OPERATION)),
-    (3, "put", How::Message(OPERATION)),
-    (4, "post", How::Message(OPERATION)),
-    (5, "delete", How::Message(OPERATION)),
-    (6, "options", How::Message(OPERATION)),
-    (7, "head", How::Message(OPERATION)),
-    (8, "patch", How::Message(OPERATION)),
-    (9, "parameters", How::Each(&How::Parameter)),
+    (2, "get", Encoding::Message(OPERATION)),
+    (3, "put", Encoding::Message(OPERATION)),
+    (4, "post", Encoding::Message(OPERATION)),
+    (5, "delete", Encoding::Message(OPERATION)),
+    (6, "options", Encoding::Message(OPERATION)),
+    (7, "head", Encoding::Message(OPERATION)),
+    (8, "patch", Encoding::Message(OPERATION)),
+    (9, "parameters", Encoding::Repeated(&Encoding::Parameter)),
 ];
 
 const OPERATION: &[Field] = &[
-    (1, "tags", How::Each(&How::Text)),
-    (2, "summary", How::Text),
-    (3, "description", How::Text),
-    (5, "operationId", How::Text),
-    (6, "produces", How::Each(&How::Text)),
-    (7, "consumes", How::Each(&How::Text)),
-    (8, "parameters", How::Each(&How::Parameter)),
+    (1, "tags", Encoding::Repeated(&Encoding::String)),
+    (2, "summary", Encoding::String),
+    (3, "description", Encoding::String),
+    (5, "operationId", Encoding::String),
+    (6, "produces", Encoding::Repeated(&Encoding::String)),
+    (7, "consumes", Encoding::Repeated(&Encoding::String)),
+    (8, "parameters", Encoding::Repeated(&Encoding::Parameter)),
     (
         9,
         "responses",
-        How::Named(1, &How::Within(1, &How::Message(RESPONSE))),
+        Encoding::Named(1, &Encoding::Wrapped(1, &Encoding::Message(RESPONSE))),
     ),
-    (10, "schemes", How::Each(&How::Text)),
-    (11, "deprecated", How::True),
-    (13, EXTENSIONS, How::Any),
+    (10, "schemes", Encoding::Repeated(&Encoding::String)),
+    (11, "deprecated", Encoding::Bool),
+    (13, EXTENSIONS, Encoding::Any),
 ];
 
 const RESPONSE: &[Field] = &[
-    (1, "description", How::Text),
-    (2, "schema", How::Within(1, &How::Schema)),
+    (1, "description", Encoding::String),
+    (2, "schema", Encoding::Wrapped(1, &Encoding::Schema)),
 ];
 
 const IN_BODY: &[Field] = &[
-    (1, "description", How::Text),
-    (2, "name", How::Text),
-    (3, "in", How::Text),
-    (4, "required", How::True),
-    (5, "schema", How::Schema),
+    (1, "description", Encoding::String),
+    (2, "name", Encoding::String),
+    (3, "in", Encoding::String),
+    (4, "required", Encoding::Bool),
+    (5, "schema", Encoding::Schema),
 ];
 
 const IN_QUERY: &[Field] = &[
-    (1, "required", How::True),
-    (2, "in", How::Text),
-    (3, "description", How::Text),
-    (4, "name", How::Text),
-    (6, "type", How::Text),
-    (7, "format", How::Text),
-    (20, "uniqueItems", How::True),
+    (1, "required", Encoding::Bool),
+    (2, "in", Encoding::String),
+    (3, "description", Encoding::String),
+    (4, "name", Encoding::String),
+    (6, "type", Encoding::String),
+    (7, "format", Encoding::String),
+    (20, "uniqueItems", Encoding::Bool),
 ];
 
 const IN_PATH: &[Field] = &[
-    (1, "required", How::True),
-    (2, "in", How::Text),
-    (3, "description", How::Text),
-    (4, "name", How::Text),
-    (5, "type", How::Text),
-    (6, "format", How::Text),
-    (19, "uniqueItems", How::True),
+    (1, "required", Encoding::Bool),
+    (2, "in", Encoding::String),
+    (3, "description", Encoding::String),
+    (4, "name", Encoding::String),
+    (5, "type", Encoding::String),
+    (6, "format", Encoding::String),
+    (19, "uniqueItems", Encoding::Bool),
 ];
 
 const SCHEMA: &[Field] = &[
-    (1, "$ref", How::Text),
-    (2, "format", How::Text),
-    (3, "title", How::Text),
-    (4, "description", How::Text),
-    (5, "default", How::Any),
-    (6, "multipleOf", How::Number),
-    (7, "maximum", How::Number),
-    (8, "exclusiveMaximum", How::True),
-    (9, "minimum", How::Number),
-    (10, "exclusiveMinimum", How::True),
-    (11, "maxLength", How::Whole),
-    (12, "minLength", How::Whole),
-    (13, "pattern", How::Text),
-    (14, "maxItems", How::Whole),
-    (15, "minItems", How::Whole),
-    (16, "uniqueItems", How::True),
-    (17, "maxProperties", How::Whole),
-    (18, "minProperties", How::Whole),
-    (19, "required", How::Each(&How::Text)),
-    (20, "enum", How::Each(&How::Any)),
-    (21, "additionalProperties", How::SchemaOr),
-    (22, "type", How::Types),
-    (23, "items", How::Within(1, &How::Schema)),
-    (24, "allOf", How::Each(&How::Schema)),
-    (25, "properties", How::Named(1, &How::Schema)),
-    (30, "example", How::Any),
-    (31, EXTENSIONS, How::Any),
+    (1, "$ref", Encoding::String),
+    (2, "format", Encoding::String),
+    (3, "title", Encoding::String),
+    (4, "description", Encoding::String),
+    (5, "default", Encoding::Any),
+    (6, "multipleOf", Encoding::Double),
+    (7, "maximum", Encoding::Double),
+    (8, "exclusiveMaximum", Encoding::Bool),
+    (9, "minimum", Encoding::Double),
+    (10, "exclusiveMinimum", Encoding::Bool),
+    (11, "maxLength", Encoding::Integer),
+    (12, "minLength", Encoding::Integer),
+    (13, "pattern", Encoding::String),
+    (14, "maxItems", Encoding::Integer),
+    (15, "minItems", Encoding::Integer),
+    (16, "uniqueItems", Encoding::Bool),
+    (17, "maxProperties", Encoding::Integer),
+    (18, "minProperties", Encoding::Integer),
+    (19, "required", Encoding::Repeated(&Encoding::String)),
+    (20, "enum", Encoding::Repeated(&Encoding::Any)),
+    (21, "additionalProperties", Encoding::SchemaOrBool),
+    (22, "type", Encoding::Types),
+    (23, "items", Encoding::Wrapped(1, &Encoding::Schema)),
+    (24, "allOf", Encoding::Repeated(&Encoding::Schema)),
+    (25, "properties", Encoding::Named(1, &Encoding::Schema)),
+    (30, "example", Encoding::Any),
+    (31, EXTENSIONS, Encoding::Any),
 ];
 
 pub(super) fn document(document: &Value) -> Vec<u8> {
@@ -166,93 +169,97 @@ pub(super) fn document(document: &Value) -> Vec<u8> {
 }
 
 fn message(fields: &[Field], value: &Value, out: &mut Vec<u8>) {
-    let nothing = Map::new();
-    let values = value.as_object().unwrap_or(&nothing);
-    for (number, name, how) in fields {
+    let empty = Map::new();
+    let values = value.as_object().unwrap_or(&empty);
+    for (number, name, encoding) in fields {
         if *name == EXTENSIONS {
             for (name, value) in values
                 .iter()
                 .filter(|(name, _)| name.starts_with(EXTENSIONS))
             {
-                named(*number, name, *how, value, out);
+                named(*number, name, *encoding, value, out);
             }
         } else if let Some(value) = values.get(name) {
-            write(*number, *how, value, out);
+            write(*number, *encoding, value, out);
         }
     }
 }
 
-/// Writes a value into the field of a number. What is empty or false is left out, as all clients read it so.
-fn write(number: u32, how: How, value: &Value, out: &mut Vec<u8>) {
-    match how {
-        How::Text => {
-            if let Some(text) = value.as_str().filter(|text| !text.is_empty()) {
-                bytes(number << 3 | 2, text.as_bytes(), out);
+/// Writes a value to field `number`. Zero values are omitted, as in proto3.
+fn write(number: u32, encoding: Encoding, value: &Value, out: &mut Vec<u8>) {
+    match encoding {
+        Encoding::String => {
+            if let Some(string) = value.as_str().filter(|string| !string.is_empty()) {
+                bytes(number << 3 | 2, string.as_bytes(), out);
             }
         }
-        How::Whole => {
-            if let Some(whole) = value.as_u64().filter(|whole| *whole != 0) {
+        Encoding::Integer => {
+            if let Some(integer) = value.as_u64().filter(|integer| *integer != 0) {
                 varint((number << 3).into(), out);
-                varint(whole, out);
+                varint(integer, out);
             }
         }
-        How::Number => {
+        Encoding::Double => {
             if let Some(float) = value.as_f64().filter(|float| *float != 0.0) {
                 varint((number << 3 | 1).into(), out);
                 out.extend(float.to_le_bytes());
             }
         }
-        How::True => {
+        Encoding::Bool => {
             if value == &Value::Bool(true) {
                 varint((number << 3).into(), out);
                 out.push(1);
             }
         }
-        How::Any => within(number, out, |out| {
+        Encoding::Any => nested(number, out, |out| {
             bytes(2 << 3 | 2, yaml::write(value).as_bytes(), out);
         }),
-        How::Types => within(number, out, |out| {
-            write(1, How::Text, value, out);
-            write(1, How::Each(&How::Text), value, out);
+        Encoding::Types => nested(number, out, |out| {
+            write(1, Encoding::String, value, out);
+            write(1, Encoding::Repeated(&Encoding::String), value, out);
         }),
-        How::Schema => within(number, out, |out| message(SCHEMA, value, out)),
-        How::SchemaOr => within(number, out, |out| match value {
-            Value::Bool(_) => write(2, How::True, value, out),
-            _ => write(1, How::Schema, value, out),
+        Encoding::Schema => nested(number, out, |out| message(SCHEMA, value, out)),
+        Encoding::SchemaOrBool => nested(number, out, |out| match value {
+            Value::Bool(_) => write(2, Encoding::Bool, value, out),
+            _ => write(1, Encoding::Schema, value, out),
         }),
-        How::Parameter => {
-            let how = match value["in"].as_str() {
-                Some("body") => How::Within(1, &How::Message(IN_BODY)),
-                Some("path") => How::Within(2, &How::Within(4, &How::Message(IN_PATH))),
-                _ => How::Within(2, &How::Within(3, &How::Message(IN_QUERY))),
+        Encoding::Parameter => {
+            let encoding = match value["in"].as_str() {
+                Some("body") => Encoding::Wrapped(1, &Encoding::Message(IN_BODY)),
+                Some("path") => {
+                    Encoding::Wrapped(2, &Encoding::Wrapped(4, &Encoding::Message(IN_PATH)))
+                }
+                _ => Encoding::Wrapped(2, &Encoding::Wrapped(3, &Encoding::Message(IN_QUERY))),
             };
-            within(number, out, |out| write(1, how, value, out));
+            nested(number, out, |out| write(1, encoding, value, out));
         }
-        How::Message(fields) => within(number, out, |out| message(fields, value, out)),
-        How::Within(inner, how) => within(number, out, |out| write(inner, *how, value, out)),
-        How::Named(inner, how) => within(number, out, |out| {
+        Encoding::Message(fields) => nested(number, out, |out| message(fields, value, out)),
+        Encoding::Wrapped(inner, encoding) => {
+            nested(number, out, |out| write(inner, *encoding, value, out))
+        }
+        Encoding::Named(inner, encoding) => nested(number, out, |out| {
             for (name, value) in value.as_object().into_iter().flatten() {
-                named(inner, name, *how, value, out);
+                named(inner, name, *encoding, value, out);
             }
         }),
-        How::Each(how) => {
+        Encoding::Repeated(encoding) => {
             for item in value.as_array().into_iter().flatten() {
-                write(number, *how, item, out);
+                write(number, *encoding, item, out);
             }
         }
     }
 }
 
-/// A message with a name and a value.
-fn named(number: u32, name: &str, how: How, value: &Value, out: &mut Vec<u8>) {
-    within(number, out, |out| {
+/// Writes a name-value message.
+fn named(number: u32, name: &str, encoding: Encoding, value: &Value, out: &mut Vec<u8>) {
+    nested(number, out, |out| {
         bytes(1 << 3 | 2, name.as_bytes(), out);
-        write(2, how, value, out);
+        write(2, encoding, value, out);
     });
 }
 
-/// A field with a message. Its length goes in front once it is known.
-fn within(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+/// Writes a nested message and then inserts its length prefix.
+fn nested(number: u32, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     varint((number << 3 | 2).into(), out);
     let start = out.len();
     write(out);
@@ -267,18 +274,18 @@ mod tests {
 
     use super::*;
 
-    /// A document with every kind of field that ours have, and what gnostic 0.7.0 makes of it, each with its length in
-    /// front.
-    const WRITTEN: &[u8] = include_bytes!("written.gz");
+    /// A document that uses every field type we generate, followed by its encoding by gnostic 0.7.0. Both are
+    /// length-prefixed.
+    const GOLDEN: &[u8] = include_bytes!("gnostic_golden.gz");
 
     #[test]
     fn the_bytes_are_the_same_as_gnostics() {
         let mut all = Vec::new();
-        let mut source = flate2::read::GzDecoder::new(WRITTEN);
+        let mut source = flate2::read::GzDecoder::new(GOLDEN);
         source.read_to_end(&mut all).unwrap();
         let (length, rest) = all.split_first_chunk::<4>().unwrap();
         let (json, rest) = rest.split_at(u32::from_be_bytes(*length) as usize);
-        let written = document(&serde_json::from_slice(json).unwrap());
-        assert!(written == rest[4..], "{}", written.escape_ascii());
+        let encoded = document(&serde_json::from_slice(json).unwrap());
+        assert!(encoded == rest[4..], "{}", encoded.escape_ascii());
     }
 }

@@ -1,39 +1,39 @@
-//! Writes small values as YAML, for the parts of a binary document that are text.
+//! A minimal YAML writer for the values that are embedded in the protobuf document.
 
 use std::fmt::Write as _;
 
 use crate::json::Value;
 
-/// Words that are not text in YAML.
-const WORDS: [&str; 4] = ["true", "false", "null", "~"];
+/// Plain scalars that YAML does not parse as strings.
+const RESERVED: [&str; 4] = ["true", "false", "null", "~"];
 
-/// What text without quotes may not begin with.
-const MARKS: [&str; 17] = [
+/// Characters that may not start a plain scalar.
+const INDICATORS: [&str; 17] = [
     ",", "[", "]", "{", "}", "#", "&", "*", "!", "|", ">", "'", "\"", "%", "@", "`", " ",
 ];
 
-/// The value in the form of Go's library: blocks, with quotes only where they are needed.
+/// Formats a value like go-yaml: block style, quoted only where necessary.
 pub(super) fn write(value: &Value) -> String {
     let mut out = String::new();
     block(value, 0, &mut out);
     out
 }
 
-/// Writes a value, each line but the first with an indent. Values are as deep as the documents that they are from.
+/// Writes a value, indenting all lines but the first. Recursion is bounded by the depth of the source document.
 fn block(value: &Value, indent: usize, out: &mut String) {
     let start = " ".repeat(indent);
     match value {
         Value::Array(items) if !items.is_empty() => {
-            for (number, item) in items.iter().enumerate() {
-                out.push_str(if number > 0 { &start } else { "" });
+            for (index, item) in items.iter().enumerate() {
+                out.push_str(if index > 0 { &start } else { "" });
                 out.push_str("- ");
                 block(item, indent + 2, out);
             }
         }
         Value::Object(fields) if !fields.is_empty() => {
-            for (number, (name, value)) in fields.iter().enumerate() {
-                out.push_str(if number > 0 { &start } else { "" });
-                out.push_str(&text(name));
+            for (index, (name, value)) in fields.iter().enumerate() {
+                out.push_str(if index > 0 { &start } else { "" });
+                out.push_str(&scalar(name));
                 out.push(':');
                 let is_block = match value {
                     Value::Array(items) => !items.is_empty(),
@@ -51,7 +51,7 @@ fn block(value: &Value, indent: usize, out: &mut String) {
             }
         }
         Value::String(value) => {
-            out.push_str(&text(value));
+            out.push_str(&scalar(value));
             out.push('\n');
         }
         value => {
@@ -60,24 +60,30 @@ fn block(value: &Value, indent: usize, out: &mut String) {
     }
 }
 
-/// Text, with quotes if it would be something else without them.
-fn text(text: &str) -> String {
-    let is_word = WORDS.iter().any(|word| text.eq_ignore_ascii_case(word));
-    let is_number = text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
-        && text
+/// Formats a string, with quotes if it would otherwise parse as something else.
+fn scalar(string: &str) -> String {
+    let is_reserved = RESERVED
+        .iter()
+        .any(|word| string.eq_ignore_ascii_case(word));
+    let is_number = string
+        .starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first))
+        && string
             .chars()
             .all(|one| one.is_ascii_digit() || "+-._:eTZxo ".contains(one));
-    let has_controls = text.chars().any(char::is_control);
-    if text.is_empty() || is_word || is_number || has_controls {
-        return Value::from(text).to_string();
+    let has_controls = string.chars().any(char::is_control);
+    if string.is_empty() || is_reserved || is_number || has_controls {
+        return Value::from(string).to_string();
     }
-    let is_marked = MARKS.iter().any(|mark| text.starts_with(mark));
-    let is_item = text.starts_with("- ") || text.starts_with("? ") || text == "-" || text == "?";
-    let is_entry = text.starts_with(':') || text.contains(": ") || text.ends_with(':');
-    if !(is_marked || is_item || is_entry || text.contains(" #") || text.ends_with(' ')) {
-        return text.to_owned();
+    let has_indicator = INDICATORS
+        .iter()
+        .any(|indicator| string.starts_with(indicator));
+    let is_item =
+        string.starts_with("- ") || string.starts_with("? ") || string == "-" || string == "?";
+    let is_entry = string.starts_with(':') || string.contains(": ") || string.ends_with(':');
+    if !(has_indicator || is_item || is_entry || string.contains(" #") || string.ends_with(' ')) {
+        return string.to_owned();
     }
-    format!("'{}'", text.replace('\'', "''"))
+    format!("'{}'", string.replace('\'', "''"))
 }
 
 #[cfg(test)]
@@ -87,7 +93,7 @@ mod tests {
 
     #[test]
     fn values_are_written_as_gos_library_does() {
-        for (value, written) in [
+        for (value, expected) in [
             (json!("merge,retainKeys"), "merge,retainKeys\n"),
             (json!(""), "\"\"\n"),
             (json!("*"), "'*'\n"),
@@ -116,7 +122,7 @@ mod tests {
                 "- a: b\n  c:\n    d:\n        - e\n    f: []\n- g: 1\n",
             ),
         ] {
-            assert_eq!(write(&value), written);
+            assert_eq!(write(&value), expected);
         }
     }
 }

@@ -1,27 +1,27 @@
-//! JSON patch, RFC 6902, with the limits and the few liberties of upstream's library.
+//! JSON patch (RFC 6902), with the limits and extensions of upstream's library.
 //!
-//! Liberties: an index below zero counts from the end, `add` and `replace` without a value write null, and a `test` for
-//! null holds where there is no such field. One thing is stricter: the empty path, the object as a whole, is refused.
+//! Extensions: a negative index counts from the end, `add` and `replace` without a value write null, and a `test` for
+//! null succeeds on a missing field. One restriction: the empty path (the whole object) is rejected.
 
 use super::{MAX_DEPTH, cannot_unmarshal, inapplicable, is_deeper};
 use crate::json::Value;
 use crate::meta::status::{Reason, Status};
 
-/// Most operations that a patch may have.
+/// The maximum number of operations in a patch.
 const MAX_OPERATIONS: usize = 10_000;
 
-/// Most bytes, as JSON, that all `copy` operations of a patch together may add. Without it few operations, each of
-/// which copies what those before have made, would fill the memory.
-const MAX_COPIED: usize = 3 << 20;
+/// Limits the total JSON size added by `copy` operations. Otherwise a few operations that each copy the previous result
+/// would exhaust memory.
+const MAX_COPIED_BYTES: usize = 3 << 20;
 
-/// Most items that all operations of a patch together may move. An item that is put at the front of a list moves all
-/// others. If a value is moved itself, everything in it counts.
-const MAX_MOVED: usize = 50_000_000;
+/// Limits the total number of items that a patch moves. Inserting at the front of a list moves all of its items, and
+/// `move` counts every nested value.
+const MAX_MOVED_ITEMS: usize = 50_000_000;
 
-/// Applies a JSON patch: all of it or nothing.
+/// Applies a JSON patch atomically.
 pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
-    let operations = read(patch)
-        .map_err(|fault| Status::bad_request(format!("error decoding patch: {fault}")))?;
+    let operations = parse_patch(patch)
+        .map_err(|error| Status::bad_request(format!("error decoding patch: {error}")))?;
     if operations.len() > MAX_OPERATIONS {
         let message = format!(
             "Request entity too large: The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {}",
@@ -30,14 +30,14 @@ pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
         return Err(Status::new(Reason::RequestEntityTooLarge, message));
     }
     let mut patched = object.clone();
-    let mut spent = Spent::default();
+    let mut usage = Usage::default();
     for operation in &operations {
         operation
-            .apply(&mut patched, &mut spent)
+            .apply(&mut patched, &mut usage)
             .ok_or_else(inapplicable)?;
-        if spent.moved > MAX_MOVED {
+        if usage.moved > MAX_MOVED_ITEMS {
             let message = format!(
-                "Request entity too large: The allowed maximum of items that a JSON patch moves is {MAX_MOVED}"
+                "Request entity too large: The allowed maximum of items that a JSON patch moves is {MAX_MOVED_ITEMS}"
             );
             return Err(Status::new(Reason::RequestEntityTooLarge, message));
         }
@@ -45,16 +45,16 @@ pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
     Ok(patched)
 }
 
-/// What the operations of a patch have used so far.
+/// The resources that a patch has used so far.
 #[derive(Default)]
-struct Spent {
-    /// Of [`MAX_COPIED`].
+struct Usage {
+    /// Counted against [`MAX_COPIED_BYTES`].
     copied: usize,
-    /// Of [`MAX_MOVED`].
+    /// Counted against [`MAX_MOVED_ITEMS`].
     moved: usize,
 }
 
-/// One operation, as the client wrote it. As in upstream, missing fields are only noticed when it is applied.
+/// An operation as sent by the client. As upstream, missing fields are only detected when it is applied.
 struct Operation<'a> {
     op: &'a str,
     path: Option<&'a str>,
@@ -62,11 +62,11 @@ struct Operation<'a> {
     value: &'a Value,
 }
 
-fn read(patch: &Value) -> Result<Vec<Operation<'_>>, String> {
+fn parse_patch(patch: &Value) -> Result<Vec<Operation<'_>>, String> {
     match patch {
-        // To upstream null is an empty list.
+        // Upstream treats null as an empty list.
         Value::Null => Ok(Vec::new()),
-        Value::Array(operations) => operations.iter().map(read_operation).collect(),
+        Value::Array(operations) => operations.iter().map(parse_operation).collect(),
         other => Err(cannot_unmarshal(
             other,
             "value of type []handlers.jsonPatchOp",
@@ -74,54 +74,51 @@ fn read(patch: &Value) -> Result<Vec<Operation<'_>>, String> {
     }
 }
 
-fn read_operation(written: &Value) -> Result<Operation<'_>, String> {
-    if !matches!(written, Value::Object(_) | Value::Null) {
-        return Err(cannot_unmarshal(
-            written,
-            "value of type handlers.jsonPatchOp",
-        ));
+fn parse_operation(raw: &Value) -> Result<Operation<'_>, String> {
+    if !matches!(raw, Value::Object(_) | Value::Null) {
+        return Err(cannot_unmarshal(raw, "value of type handlers.jsonPatchOp"));
     }
-    let text = |name: &str| match written.get(name) {
+    let text = |name: &str| match raw.get(name) {
         Some(Value::String(text)) => Ok(Some(text.as_str())),
         None | Some(Value::Null) => Ok(None),
         Some(other) => {
-            let place = format!("struct field jsonPatchOp.{name} of type string");
-            Err(cannot_unmarshal(other, &place))
+            let go_type = format!("struct field jsonPatchOp.{name} of type string");
+            Err(cannot_unmarshal(other, &go_type))
         }
     };
     Ok(Operation {
         op: text("op")?.unwrap_or_default(),
         path: text("path")?,
         from: text("from")?,
-        value: written.get("value").unwrap_or(&Value::Null),
+        value: raw.get("value").unwrap_or(&Value::Null),
     })
 }
 
 impl Operation<'_> {
-    /// None if it does not apply.
-    fn apply(&self, root: &mut Value, spent: &mut Spent) -> Option<()> {
+    /// Returns `None` if the operation cannot be applied.
+    fn apply(&self, root: &mut Value, usage: &mut Usage) -> Option<()> {
         let path = pointer(self.path?)?;
         match self.op {
-            "add" => add(root, &path, self.value.clone(), spent),
-            "remove" => remove(root, &path, spent).map(drop),
+            "add" => add(root, &path, self.value.clone(), usage),
+            "remove" => remove(root, &path, usage).map(drop),
             "replace" => {
                 check_depth(&path, self.value)?;
                 *find(root, &path)? = self.value.clone();
                 Some(())
             }
             "move" => {
-                let moved = remove(root, &pointer(self.from?)?, spent)?;
-                // Everything in it is checked for its depth.
-                spent.moved += count(&moved);
-                add(root, &path, moved, spent)
+                let moved = remove(root, &pointer(self.from?)?, usage)?;
+                // The depth check visits every nested value.
+                usage.moved += count(&moved);
+                add(root, &path, moved, usage)
             }
             "copy" => {
                 let copy = find(root, &pointer(self.from?)?)?.clone();
-                spent.copied += copy.to_string().len();
-                if spent.copied > MAX_COPIED {
+                usage.copied += copy.to_string().len();
+                if usage.copied > MAX_COPIED_BYTES {
                     return None;
                 }
-                add(root, &path, copy, spent)
+                add(root, &path, copy, usage)
             }
             "test" => {
                 let (container, last) = container(root, &path)?;
@@ -137,46 +134,46 @@ impl Operation<'_> {
     }
 }
 
-/// The parts of a JSON pointer, RFC 6901. None for the empty one.
+/// Splits a JSON pointer (RFC 6901) into reference tokens. Returns `None` for the empty pointer.
 fn pointer(text: &str) -> Option<Vec<String>> {
-    let parts = text.strip_prefix('/')?.split('/');
+    let tokens = text.strip_prefix('/')?.split('/');
     // This order matters: `~01` stands for `~1`.
     Some(
-        parts
-            .map(|part| part.replace("~1", "/").replace("~0", "~"))
+        tokens
+            .map(|token| token.replace("~1", "/").replace("~0", "~"))
             .collect(),
     )
 }
 
-/// The container of the value that a path names, and the last part of the path.
+/// Returns the container of the value at `path`, and the last token of the path.
 fn container<'a, 'b>(root: &'a mut Value, path: &'b [String]) -> Option<(&'a mut Value, &'b str)> {
-    let (last, above) = path.split_last()?;
+    let (last, parents) = path.split_last()?;
     let mut container = root;
-    for part in above {
-        container = inner(container, part)?;
+    for token in parents {
+        container = inner(container, token)?;
     }
     Some((container, last))
 }
 
-fn inner<'a>(container: &'a mut Value, part: &str) -> Option<&'a mut Value> {
+fn inner<'a>(container: &'a mut Value, token: &str) -> Option<&'a mut Value> {
     match container {
-        Value::Object(fields) => fields.get_mut(part),
+        Value::Object(fields) => fields.get_mut(token),
         Value::Array(items) => {
-            let place = index(part, items.len())?;
-            items.get_mut(place)
+            let position = index(token, items.len())?;
+            items.get_mut(position)
         }
         _ => None,
     }
 }
 
-/// The index that a part names in a list of `count` items.
-fn index(part: &str, count: usize) -> Option<usize> {
-    let place: isize = part.parse().ok()?;
-    let place = match usize::try_from(place) {
-        Ok(place) => place,
-        Err(_) => count.checked_sub(place.unsigned_abs())?,
+/// Resolves a reference token to an index in a list of `count` items.
+fn index(token: &str, count: usize) -> Option<usize> {
+    let position: isize = token.parse().ok()?;
+    let position = match usize::try_from(position) {
+        Ok(position) => position,
+        Err(_) => count.checked_sub(position.unsigned_abs())?,
     };
-    (place < count).then_some(place)
+    (position < count).then_some(position)
 }
 
 fn find<'a>(root: &'a mut Value, path: &[String]) -> Option<&'a mut Value> {
@@ -184,7 +181,7 @@ fn find<'a>(root: &'a mut Value, path: &[String]) -> Option<&'a mut Value> {
     inner(container, last)
 }
 
-fn add(root: &mut Value, path: &[String], value: Value, spent: &mut Spent) -> Option<()> {
+fn add(root: &mut Value, path: &[String], value: Value, usage: &mut Usage) -> Option<()> {
     check_depth(path, &value)?;
     let (container, last) = container(root, path)?;
     match container {
@@ -192,32 +189,32 @@ fn add(root: &mut Value, path: &[String], value: Value, spent: &mut Spent) -> Op
             fields.insert(last, value);
         }
         Value::Array(items) => {
-            let place = match last {
+            let position = match last {
                 "-" => items.len(),
                 _ => index(last, items.len() + 1)?,
             };
-            spent.moved += items.len() - place;
-            items.insert(place, value);
+            usage.moved += items.len() - position;
+            items.insert(position, value);
         }
         _ => return None,
     }
     Some(())
 }
 
-fn remove(root: &mut Value, path: &[String], spent: &mut Spent) -> Option<Value> {
+fn remove(root: &mut Value, path: &[String], usage: &mut Usage) -> Option<Value> {
     let (container, last) = container(root, path)?;
     match container {
         Value::Object(fields) => fields.remove(last),
         Value::Array(items) => {
-            let place = index(last, items.len())?;
-            spent.moved += items.len() - place;
-            Some(items.remove(place))
+            let position = index(last, items.len())?;
+            usage.moved += items.len() - position;
+            Some(items.remove(position))
         }
         _ => None,
     }
 }
 
-/// How many values there are in a value, itself among them.
+/// Counts a value and all values nested in it.
 fn count(value: &Value) -> usize {
     let inner: usize = match value {
         Value::Object(fields) => fields.values().map(count).sum(),
@@ -227,7 +224,7 @@ fn count(value: &Value) -> usize {
     1 + inner
 }
 
-/// Operations that build on each other must not make a tree that is too deep to be walked.
+/// Prevents a sequence of operations from building a tree too deep to traverse recursively.
 fn check_depth(path: &[String], value: &Value) -> Option<()> {
     let levels = MAX_DEPTH.checked_sub(path.len())?;
     (!is_deeper(value, levels)).then_some(())
@@ -244,13 +241,13 @@ mod tests {
     }
 
     #[track_caller]
-    fn refused(object: Value, patch: Value) -> Status {
+    fn rejected(object: Value, patch: Value) -> Status {
         apply(&object, &patch).unwrap_err()
     }
 
     #[track_caller]
     fn does_not_apply(object: Value, patch: Value) {
-        let status = refused(object, patch);
+        let status = rejected(object, patch);
         assert_eq!(status.reason, Reason::Invalid);
         assert_eq!(
             status.message,
@@ -271,7 +268,7 @@ mod tests {
             json!([{"op": "add", "path": "/a", "value": 2}]),
             json!({"a": 2}),
         );
-        for (place, expected) in [
+        for (position, expected) in [
             ("0", json!([9, 1, 2])),
             ("1", json!([1, 9, 2])),
             ("2", json!([1, 2, 9])),
@@ -280,7 +277,7 @@ mod tests {
         ] {
             patched(
                 json!({"a": [1, 2]}),
-                json!([{"op": "add", "path": format!("/a/{place}"), "value": 9}]),
+                json!([{"op": "add", "path": format!("/a/{position}"), "value": 9}]),
                 json!({ "a": expected }),
             );
         }
@@ -348,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_fails_refuses_the_patch() {
+    fn failed_test_operation_rejects_the_patch() {
         let object =
             json!({"metadata": {"resourceVersion": "7"}, "list": [1], "map": {"a": 1, "b": null}});
         for (path, value) in [
@@ -357,7 +354,7 @@ mod tests {
             ("/list", json!([1])),
             ("/map", json!({"b": null, "a": 1})),
             ("/map/b", json!(null)),
-            // As upstream: a field that is missing equals null.
+            // As upstream, a missing field equals null.
             ("/map/c", json!(null)),
         ] {
             let patch = json!([{"op": "test", "path": path, "value": value}]);
@@ -409,7 +406,7 @@ mod tests {
                  string",
             ),
         ] {
-            let status = refused(json!({}), patch);
+            let status = rejected(json!({}), patch);
             assert_eq!(status.reason, Reason::BadRequest);
             assert_eq!(status.message, message);
         }
@@ -424,7 +421,7 @@ mod tests {
         let patch =
             |count| Value::Array(vec![json!({"op": "add", "path": "/a", "value": 1}); count]);
         patched(json!({}), patch(10_000), json!({"a": 1}));
-        let status = refused(json!({}), patch(10_001));
+        let status = rejected(json!({}), patch(10_001));
         assert_eq!(status.reason.code(), 413);
         assert_eq!(
             status.message,
@@ -451,7 +448,7 @@ mod tests {
             json!({"op": "move", "from": "/a/0", "path": "/a/0"}),
             json!({"op": "add", "path": "/a/0", "value": 1}),
         ] {
-            let status = refused(object.clone(), Value::Array(vec![operation; 10_000]));
+            let status = rejected(object.clone(), Value::Array(vec![operation; 10_000]));
             assert_eq!(status.reason.code(), 413);
             assert_eq!(
                 status.message,

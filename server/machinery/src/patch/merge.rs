@@ -1,4 +1,4 @@
-//! Merge patch, RFC 7396: maps are merged, null removes, everything else replaces.
+//! JSON merge patch (RFC 7396): maps are merged, null deletes, and any other value replaces.
 
 use super::cannot_unmarshal;
 use crate::json::{Map, Value};
@@ -80,10 +80,10 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_that_is_not_a_map_is_refused() {
-        let refused = |patch: Value| apply(&json!({}), &patch).unwrap_err();
-        assert_eq!(refused(json!(null)).message, "Invalid JSON Patch");
-        let status = refused(json!([1]));
+    fn non_object_patch_is_rejected() {
+        let rejected = |patch: Value| apply(&json!({}), &patch).unwrap_err();
+        assert_eq!(rejected(json!(null)).message, "Invalid JSON Patch");
+        let status = rejected(json!([1]));
         assert_eq!(status.reason.code(), 400);
         assert_eq!(
             status.message,

@@ -6,13 +6,12 @@ mod strategic;
 
 use crate::json::Value;
 use crate::meta::status::{Reason, Status};
-use crate::scheme::schema::{Definition, Schemas};
+use crate::scheme::schema::{Model, Models};
 
-/// Deepest nesting of a patch, and of what a JSON patch makes. All recursive functions here rely on it: nobody can make
-/// a tree that is too deep for them.
+/// The maximum nesting depth of a patch and of the result of a JSON patch. It bounds all recursion in this module.
 const MAX_DEPTH: usize = 100;
 
-/// What kind of patch it is.
+/// The type of a patch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PatchType {
     /// `application/json-patch+json`.
@@ -23,18 +22,18 @@ pub enum PatchType {
     Strategic,
 }
 
-/// Applies a patch (a body of JSON or YAML, already parsed) to an object.
+/// Applies an already parsed patch to an object.
 ///
 /// # Errors
 ///
-/// If it is not a patch, or does not apply: 400 or 422, as in upstream. 413 if it has too many operations, or if too
-/// much is to be moved or merged. 415 if a strategic merge patch is for an object without a definition.
+/// As upstream, returns 400 or 422 if the patch is malformed or cannot be applied. Returns 413 if it has too many
+/// operations or moves or merges too much, and 415 for a strategic merge patch on an object without a built-in schema.
 pub fn apply(
     patch_type: PatchType,
     object: &Value,
     patch: &Value,
-    schemas: &Schemas,
-    definition: Option<Definition>,
+    schemas: &Models,
+    definition: Option<Model>,
 ) -> Result<Value, Status> {
     if is_deeper(patch, MAX_DEPTH) {
         return Err(Status::bad_request("exceeded max depth"));
@@ -53,12 +52,12 @@ pub fn apply(
     }
 }
 
-/// A strategic merge patch as upstream's errors show it.
-pub fn shown(patch: &Value) -> String {
-    strategic::go_text(patch)
+/// Formats a value like Go's `%v`, as it appears in upstream's error messages.
+pub fn go_string(patch: &Value) -> String {
+    strategic::go_string(patch)
 }
 
-/// Whether a value has more than so many levels. It looks no deeper than that.
+/// Returns whether a value is nested more than `levels` deep, without descending any further.
 fn is_deeper(value: &Value, levels: usize) -> bool {
     let is_inner_deeper = |inner: &Value| levels == 0 || is_deeper(inner, levels - 1);
     match value {
@@ -68,7 +67,7 @@ fn is_deeper(value: &Value, levels: usize) -> bool {
     }
 }
 
-/// A patch that is well written, but does not fit the object. Upstream says no more than this.
+/// Returns upstream's generic error for a well-formed patch that cannot be applied.
 fn inapplicable() -> Status {
     Status::new(
         Reason::Invalid,
@@ -76,7 +75,7 @@ fn inapplicable() -> Status {
     )
 }
 
-/// The error for a value whose JSON type does not fit Go's type.
+/// Returns Go's error for a JSON value of the wrong type.
 fn cannot_unmarshal(value: &Value, go_type: &str) -> String {
     let json_type = match value {
         Value::Null => "null",
@@ -103,14 +102,14 @@ mod tests {
     #[test]
     fn a_strategic_patch_needs_a_definition() {
         let patch = json!({ "spec": {} });
-        let refused = apply(
+        let rejected = apply(
             PatchType::Strategic,
             &json!({}),
             &patch,
-            &Schemas::default(),
+            &Models::default(),
             None,
         );
-        let status = refused.unwrap_err();
+        let status = rejected.unwrap_err();
         assert_eq!(status.reason.code(), 415);
         assert_eq!(
             status.message,
@@ -120,9 +119,9 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_that_is_nested_too_deeply_is_refused() {
-        let schemas = Schemas::builtin();
-        let pod = schemas.of_kind("", "v1", "Pod");
+    fn deeply_nested_patch_is_rejected() {
+        let schemas = Models::builtin();
+        let pod = schemas.by_gvk("", "v1", "Pod");
         for patch_type in TYPES {
             for levels in [MAX_DEPTH + 1, 1_000] {
                 let deep = nested(levels);
@@ -140,8 +139,8 @@ mod tests {
 
     #[test]
     fn a_patch_does_not_change_the_original_object() {
-        let schemas = Schemas::builtin();
-        let pod = schemas.of_kind("", "v1", "Pod");
+        let schemas = Models::builtin();
+        let pod = schemas.by_gvk("", "v1", "Pod");
         let object = json!({ "metadata": { "name": "a" } });
         for patch_type in TYPES {
             let patch = match patch_type {

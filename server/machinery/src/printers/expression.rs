@@ -1,13 +1,13 @@
-//! What stands in a column: paths, or a function over paths.
+//! Column expressions: paths, or a function applied to paths.
 
 use std::cell::OnceCell;
 
+use super::accessors::{as_int, as_str, is_empty};
 use super::functions;
-use super::path::Path;
-use super::tree::{is_empty, number, text};
+use super::jsonpath::Path;
 use crate::json::Value;
 
-/// How a cell is made from an object.
+/// Computes a cell from an object.
 #[derive(Clone, Debug)]
 pub(super) enum Expression {
     Paths(Vec<Path>),
@@ -20,41 +20,41 @@ pub(super) type Function = fn(&Call<'_>) -> Option<Value>;
 /// An argument of a function.
 #[derive(Clone, Debug)]
 pub(super) enum Argument {
-    /// Several paths: the first one that finds something counts.
+    /// Alternative paths. The first one that yields a value wins.
     Paths(Vec<Path>),
-    /// A word that means something to the function.
-    Word(Box<str>),
+    /// A bare keyword that the function interprets.
+    Keyword(Box<str>),
 }
 
-/// What a cell may depend on.
+/// The inputs for evaluating a cell.
 pub(super) struct Context<'a> {
     pub(super) object: &'a Value,
-    /// In seconds since 1970.
+    /// The current time in Unix seconds.
     pub(super) now: i64,
     pub(super) list: &'a List<'a>,
 }
 
-/// The list that the object is in; empty if it is on its own.
+/// The list that contains the object; empty for a single object.
 pub(super) struct List<'a> {
     pub(super) objects: &'a [Value],
-    /// The name of the default storage class. It is searched once for all rows.
+    /// The name of the default storage class, computed once for all rows.
     pub(super) default_class: OnceCell<Option<String>>,
 }
 
-/// The call of a function for one cell.
+/// A function call for one cell.
 pub(super) struct Call<'a> {
     pub(super) context: &'a Context<'a>,
     arguments: &'a [Argument],
 }
 
 impl Expression {
-    /// Reads an expression as columns.yaml has it.
+    /// Parses an expression from `columns.yaml`.
     pub(super) fn parse(source: &str) -> Result<Self, String> {
         let source = source.trim();
         if source.starts_with(['.', '[', '$']) {
-            return match read_paths(source)? {
+            return match parse_paths(source)? {
                 (paths, "") => Ok(Self::Paths(paths)),
-                (_, rest) => Err(format!("{rest:?} comes after the path")),
+                (_, rest) => Err(format!("unexpected {rest:?} after the path")),
             };
         }
         let inner = source.strip_suffix(')');
@@ -62,44 +62,44 @@ impl Expression {
             return Err(format!("{source:?} is neither a path nor a function"));
         };
         let function =
-            functions::named(name).ok_or_else(|| format!("there is no function {name:?}"))?;
+            functions::lookup(name).ok_or_else(|| format!("unknown function {name:?}"))?;
         let mut arguments = Vec::new();
         while !rest.is_empty() {
-            let (argument, after) = read_argument(rest)?;
+            let (argument, after) = parse_argument(rest)?;
             arguments.push(argument);
             rest = match after.strip_prefix(',') {
                 Some(after) => after.trim_start(),
                 None if after.is_empty() => after,
-                None => return Err(format!("{after:?} comes after an argument")),
+                None => return Err(format!("unexpected {after:?} after an argument")),
             };
         }
         Ok(Self::Call(function, arguments))
     }
 
-    /// The cell of an object, or `None` if the object has nothing for it.
+    /// Evaluates the expression. Returns `None` if the result is missing or empty.
     pub(super) fn evaluate(&self, context: &Context<'_>) -> Option<Value> {
         match self {
-            Self::Paths(paths) => found(paths, context.object).cloned(),
+            Self::Paths(paths) => first_match(paths, context.object).cloned(),
             Self::Call(function, arguments) => function(&Call { context, arguments }),
         }
         .filter(|value| !is_empty(value))
     }
 }
 
-fn read_argument(source: &str) -> Result<(Argument, &str), String> {
+fn parse_argument(source: &str) -> Result<(Argument, &str), String> {
     if source.starts_with(['.', '[', '$']) {
-        let (paths, rest) = read_paths(source)?;
+        let (paths, rest) = parse_paths(source)?;
         return Ok((Argument::Paths(paths), rest));
     }
-    let (word, rest) = source.split_at(source.find(',').unwrap_or(source.len()));
-    Ok((Argument::Word(word.trim().into()), rest))
+    let (keyword, rest) = source.split_at(source.find(',').unwrap_or(source.len()));
+    Ok((Argument::Keyword(keyword.trim().into()), rest))
 }
 
-/// Paths with `|` between them.
-fn read_paths(mut source: &str) -> Result<(Vec<Path>, &str), String> {
+/// Parses paths separated by `|`.
+fn parse_paths(mut source: &str) -> Result<(Vec<Path>, &str), String> {
     let mut paths = Vec::new();
     loop {
-        let (path, rest) = Path::read(source)?;
+        let (path, rest) = Path::parse_prefix(source)?;
         paths.push(path);
         match rest.trim_start().strip_prefix('|') {
             Some(after) => source = after.trim_start(),
@@ -108,7 +108,7 @@ fn read_paths(mut source: &str) -> Result<(Vec<Path>, &str), String> {
     }
 }
 
-fn found<'a>(paths: &[Path], object: &'a Value) -> Option<&'a Value> {
+fn first_match<'a>(paths: &[Path], object: &'a Value) -> Option<&'a Value> {
     paths
         .iter()
         .filter_map(|path| path.first(object))
@@ -116,39 +116,39 @@ fn found<'a>(paths: &[Path], object: &'a Value) -> Option<&'a Value> {
 }
 
 impl<'a> Call<'a> {
-    /// The whole object.
+    /// The object being printed.
     pub(super) fn object(&self) -> &'a Value {
         self.context.object
     }
 
-    /// The value of an argument, if there is any.
-    pub(super) fn value(&self, place: usize) -> Option<&'a Value> {
-        match self.arguments.get(place)? {
-            Argument::Paths(paths) => found(paths, self.context.object),
-            Argument::Word(_) => None,
+    /// Returns the value of an argument, if it has one.
+    pub(super) fn value(&self, index: usize) -> Option<&'a Value> {
+        match self.arguments.get(index)? {
+            Argument::Paths(paths) => first_match(paths, self.context.object),
+            Argument::Keyword(_) => None,
         }
     }
 
-    /// The same, `null` if there is none.
-    pub(super) fn tree(&self, place: usize) -> &'a Value {
-        self.value(place).unwrap_or(&Value::Null)
+    /// Returns the value of an argument, or `null`.
+    pub(super) fn arg(&self, index: usize) -> &'a Value {
+        self.value(index).unwrap_or(&Value::Null)
     }
 
-    /// The text of an argument, or nothing.
-    pub(super) fn text(&self, place: usize) -> &'a str {
-        self.value(place).map(text).unwrap_or_default()
+    /// Returns an argument as a string, or an empty string.
+    pub(super) fn str_arg(&self, index: usize) -> &'a str {
+        self.value(index).map(as_str).unwrap_or_default()
     }
 
-    /// The number of an argument, or 0.
-    pub(super) fn number(&self, place: usize) -> i64 {
-        self.value(place).map(number).unwrap_or_default()
+    /// Returns an argument as an integer, or 0.
+    pub(super) fn int_arg(&self, index: usize) -> i64 {
+        self.value(index).map(as_int).unwrap_or_default()
     }
 
-    /// All values of all arguments, in their order. Each argument gives the values of its first path that finds any.
+    /// Returns the values of all arguments in order. Each argument contributes the matches of its first non-empty path.
     pub(super) fn values(&self) -> Vec<&'a Value> {
         let paths = self.arguments.iter().filter_map(|argument| match argument {
             Argument::Paths(paths) => Some(paths),
-            Argument::Word(_) => None,
+            Argument::Keyword(_) => None,
         });
         paths
             .filter_map(|paths| {
@@ -163,10 +163,10 @@ impl<'a> Call<'a> {
             .collect()
     }
 
-    /// The words among the arguments.
-    pub(super) fn words(&self) -> impl Iterator<Item = &'a str> {
+    /// Returns the keyword arguments.
+    pub(super) fn keywords(&self) -> impl Iterator<Item = &'a str> {
         self.arguments.iter().filter_map(|argument| match argument {
-            Argument::Word(word) => Some(word.as_ref()),
+            Argument::Keyword(keyword) => Some(keyword.as_ref()),
             Argument::Paths(_) => None,
         })
     }

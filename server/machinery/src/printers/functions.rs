@@ -1,13 +1,15 @@
-//! The functions that columns may use. Those here work for all kinds; functions for single kinds are in `pods`,
-//! `workloads`, `networks`, `storage` and `cluster`.
+//! The functions available in column expressions. Generic ones are defined here, and resource-specific ones in `pods`,
+//! `workloads`, `networking`, `storage` and `cluster`.
 
+use super::accessors::{
+    as_str, condition, display, has_condition, is_true, items, join_truncated, size,
+};
 use super::expression::{Call, Function};
-use super::tree::{condition, first_few, has_condition, is_true, items, printed, size, text};
-use super::{age, cluster, networks, pods, selectors, storage, workloads};
+use super::{cluster, duration, networking, pods, selectors, storage, workloads};
 use crate::json::Value;
 
-/// A function by its name in columns.yaml.
-pub(super) fn named(name: &str) -> Option<Function> {
+/// Looks up a function by its name in `columns.yaml`.
+pub(super) fn lookup(name: &str) -> Option<Function> {
     Some(match name {
         "age" => age,
         "since" => since,
@@ -42,15 +44,15 @@ pub(super) fn named(name: &str) -> Option<Function> {
         "jobStatus" => workloads::job_status,
         "jobCompletions" => workloads::job_completions,
         "scalingTargets" => workloads::scaling_targets,
-        "servicePorts" => networks::service_ports,
-        "externalAddresses" => networks::external_addresses,
-        "endpoints" => networks::endpoints,
-        "slicePorts" => networks::slice_ports,
-        "hosts" => networks::hosts,
-        "balancers" => networks::balancers,
-        "ingressPorts" => networks::ingress_ports,
-        "classParameters" => networks::class_parameters,
-        "addressParent" => networks::address_parent,
+        "servicePorts" => networking::service_ports,
+        "externalAddresses" => networking::external_addresses,
+        "endpoints" => networking::endpoints,
+        "slicePorts" => networking::slice_ports,
+        "hosts" => networking::hosts,
+        "balancers" => networking::balancers,
+        "ingressPorts" => networking::ingress_ports,
+        "classParameters" => networking::class_parameters,
+        "addressParent" => networking::address_parent,
         "accessModes" => storage::access_modes,
         "claimCapacity" => storage::claim_capacity,
         "claimModes" => storage::claim_modes,
@@ -69,111 +71,111 @@ pub(super) fn named(name: &str) -> Option<Function> {
     })
 }
 
-/// How long ago a time was; `<unknown>` without one.
+/// Returns the time since a timestamp, or `<unknown>` if it is missing.
 fn age(call: &Call<'_>) -> Option<Value> {
-    Some(age::since(call.text(0), call.context.now).into())
+    Some(duration::since(call.str_arg(0), call.context.now).into())
 }
 
-/// The same, but nothing without a time.
+/// Like [`age`], but returns `None` if the timestamp is missing.
 fn since(call: &Call<'_>) -> Option<Value> {
     call.value(0)?;
     age(call)
 }
 
-/// From one time to another, or to now; nothing without the first.
+/// Returns the duration from a start time to an end time, which defaults to now.
 fn span(call: &Call<'_>) -> Option<Value> {
-    let start = age::seconds(call.text(0))?;
-    let end = age::seconds(call.text(1)).unwrap_or(call.context.now);
-    Some(age::human(end.saturating_sub(start)).into())
+    let start = duration::parse_timestamp(call.str_arg(0))?;
+    let end = duration::parse_timestamp(call.str_arg(1)).unwrap_or(call.context.now);
+    Some(duration::human_duration(end.saturating_sub(start)).into())
 }
 
-/// A number of seconds.
+/// Formats a number of seconds.
 fn duration(call: &Call<'_>) -> Option<Value> {
-    Some(age::human(call.value(0)?.as_i64()?).into())
+    Some(duration::human_duration(call.value(0)?.as_i64()?).into())
 }
 
-/// How many items or fields all of the arguments have together.
+/// Returns the total number of items or fields in all arguments.
 fn count(call: &Call<'_>) -> Option<Value> {
     let sizes = call.values().into_iter().map(size);
     Some(sizes.sum::<usize>().into())
 }
 
-/// All values with `,` between them.
+/// Joins all values with `,`.
 fn join(call: &Call<'_>) -> Option<Value> {
     joined(call, ",")
 }
 
-/// All values with `, ` between them.
+/// Joins all values with `, `.
 fn list(call: &Call<'_>) -> Option<Value> {
     joined(call, ", ")
 }
 
-/// All values with `.` between them.
+/// Joins all values with `.`.
 fn dots(call: &Call<'_>) -> Option<Value> {
     joined(call, ".")
 }
 
 fn joined(call: &Call<'_>, separator: &str) -> Option<Value> {
-    let all: Vec<String> = call.values().into_iter().map(printed).collect();
+    let all: Vec<String> = call.values().into_iter().map(display).collect();
     Some(all.join(separator).into())
 }
 
-/// The first three values with `,` between them, and how many more there are.
+/// Joins the first three values with `,` and appends the number of omitted values.
 fn first_three(call: &Call<'_>) -> Option<Value> {
-    let all = call.values().into_iter().map(printed);
-    Some(first_few(all, 3).into())
+    let all = call.values().into_iter().map(display);
+    Some(join_truncated(all, 3).into())
 }
 
-/// Two texts with `/` between them; nothing if both are missing.
+/// Joins two strings with `/`. Returns `None` if both are missing.
 fn slash(call: &Call<'_>) -> Option<Value> {
-    let (first, second) = (call.text(0), call.text(1));
+    let (first, second) = (call.str_arg(0), call.str_arg(1));
     (!first.is_empty() || !second.is_empty()).then(|| format!("{first}/{second}").into())
 }
 
-/// Two numbers with `/` between them.
+/// Joins two integers with `/`.
 fn ratio(call: &Call<'_>) -> Option<Value> {
-    Some(format!("{}/{}", call.number(0), call.number(1)).into())
+    Some(format!("{}/{}", call.int_arg(0), call.int_arg(1)).into())
 }
 
-/// A kind and a name as kubectl takes them: `pod/web`.
+/// Formats a kind and a name as kubectl does: `pod/web`.
 fn object(call: &Call<'_>) -> Option<Value> {
-    let kind = call.text(0).to_lowercase();
-    Some(match call.text(1) {
+    let kind = call.str_arg(0).to_lowercase();
+    Some(match call.str_arg(1) {
         "" => kind.into(),
         name => format!("{kind}/{name}").into(),
     })
 }
 
-/// A text without blanks around it.
+/// Trims whitespace from a string.
 fn trim(call: &Call<'_>) -> Option<Value> {
-    Some(call.text(0).trim().into())
+    Some(call.str_arg(0).trim().into())
 }
 
-/// A value as text, be it a number or text.
+/// Formats a number or string as a string.
 fn print(call: &Call<'_>) -> Option<Value> {
-    Some(printed(call.value(0)?).into())
+    Some(display(call.value(0)?).into())
 }
 
-/// An amount; `0` without one.
+/// Returns a quantity, or `0` if it is missing.
 fn quantity(call: &Call<'_>) -> Option<Value> {
-    Some(amount(call.tree(0)).into())
+    Some(format_quantity(call.arg(0)).into())
 }
 
-/// An amount as text; `0` if it is missing.
-pub(super) fn amount(value: &Value) -> String {
+/// Formats a quantity, or `0` if it is missing.
+pub(super) fn format_quantity(value: &Value) -> String {
     match value {
         Value::Null => "0".to_owned(),
-        other => printed(other),
+        other => display(other),
     }
 }
 
-/// `True` or `False`.
+/// Formats a boolean as `True` or `False`.
 fn flag(call: &Call<'_>) -> Option<Value> {
     let is_set = call.value(0)?.as_bool()?;
     Some(if is_set { "True" } else { "False" }.into())
 }
 
-/// A phase, or `Terminating` if the object is being deleted.
+/// Returns the phase, or `Terminating` if the object is being deleted.
 fn phase(call: &Call<'_>) -> Option<Value> {
     match &call.object()["metadata"]["deletionTimestamp"] {
         Value::Null => call.value(0).cloned(),
@@ -181,50 +183,51 @@ fn phase(call: &Call<'_>) -> Option<Value> {
     }
 }
 
-/// The controller of the object: `replicaset.apps/web`.
+/// Returns the controller owner reference, such as `replicaset.apps/web`.
 fn controller(call: &Call<'_>) -> Option<Value> {
     let owners = &call.object()["metadata"]["ownerReferences"];
     let owner = items(owners)
         .iter()
         .find(|owner| is_true(&owner["controller"]))?;
-    let mut kind = text(&owner["kind"]).to_lowercase();
-    if let Some((group, _)) = text(&owner["apiVersion"]).split_once('/') {
+    let mut kind = as_str(&owner["kind"]).to_lowercase();
+    if let Some((group, _)) = as_str(&owner["apiVersion"]).split_once('/') {
         kind = format!("{kind}.{}", group.to_lowercase());
     }
-    Some(format!("{kind}/{}", text(&owner["name"])).into())
+    Some(format!("{kind}/{}", as_str(&owner["name"])).into())
 }
 
-/// Whether a condition is `True`.
+/// Returns whether a condition is `True`.
 fn is_condition_true(call: &Call<'_>) -> Option<Value> {
-    let name = call.words().next()?;
-    Some(has_condition(call.tree(0), name).into())
+    let name = call.keywords().next()?;
+    Some(has_condition(call.arg(0), name).into())
 }
 
-/// The last condition that is one of those named.
+/// Returns the type of the last condition among those listed.
 fn last_condition(call: &Call<'_>) -> Option<Value> {
     last_of(call, |_| true)
 }
 
-/// The last condition that is one of those named and `True`.
+/// Returns the type of the last `True` condition among those listed.
 fn last_true_condition(call: &Call<'_>) -> Option<Value> {
-    last_of(call, |condition| text(&condition["status"]) == "True")
+    last_of(call, |condition| as_str(&condition["status"]) == "True")
 }
 
-fn last_of(call: &Call<'_>, counts: fn(&Value) -> bool) -> Option<Value> {
-    let mut conditions = items(call.tree(0)).iter().rev();
+fn last_of(call: &Call<'_>, predicate: fn(&Value) -> bool) -> Option<Value> {
+    let mut conditions = items(call.arg(0)).iter().rev();
     let is_named = |condition: &&Value| {
-        let name = text(&condition["type"]);
-        counts(condition) && call.words().any(|word| word == name)
+        let name = as_str(&condition["type"]);
+        predicate(condition) && call.keywords().any(|keyword| keyword == name)
     };
     Some(conditions.find(is_named)?["type"].clone())
 }
 
-/// What a condition says, and why if it is not `True`; `Unknown` if there is no such condition.
+/// Returns the status of a condition, with its reason unless it is `True`. Returns `Unknown` if the condition is
+/// missing.
 pub(super) fn condition_with_reason(conditions: &Value, name: &str) -> String {
     let Some(condition) = condition(conditions, name) else {
         return "Unknown".to_owned();
     };
-    match (text(&condition["status"]), text(&condition["reason"])) {
+    match (as_str(&condition["status"]), as_str(&condition["reason"])) {
         (status, "") | (status @ "True", _) => status.to_owned(),
         (status, reason) => format!("{status} ({reason})"),
     }

@@ -1,4 +1,4 @@
-//! How objects of each kind become rows: columns.yaml as it is written, and made ready for use.
+//! Parses `columns.yaml` into a table layout for each kind.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -10,10 +10,10 @@ use super::{Cells, Column};
 use crate::json::{Map, Value, json};
 use crate::scheme::schema;
 
-/// The table that ships with the binary.
+/// The embedded column definitions.
 const COLUMNS: &str = include_str!("../../data/columns.yaml");
 
-/// How objects of a kind become rows.
+/// The columns and row conditions of a kind.
 pub(super) struct Layout {
     pub(super) group: String,
     pub(super) kind: String,
@@ -21,72 +21,72 @@ pub(super) struct Layout {
     pub(super) conditions: Vec<RowCondition>,
 }
 
-/// A condition that a row gets if the object has a certain value.
+/// A condition that is added to a row if an expression has a given value.
 pub(super) struct RowCondition {
     value: Expression,
     is: String,
-    /// As it stands in the row.
+    /// The `TableRowCondition` to add.
     pub(super) condition: Value,
 }
 
 impl RowCondition {
-    pub(super) fn holds(&self, context: &Context<'_>) -> bool {
+    pub(super) fn matches(&self, context: &Context<'_>) -> bool {
         let value = self.value.evaluate(context);
         value.is_some_and(|value| value.as_str() == Some(&self.is))
     }
 }
 
-/// columns.yaml, ready for use.
+/// The compiled contents of `columns.yaml`.
 pub(super) struct Layouts {
-    pub(super) of_kinds: Vec<Layout>,
-    /// For kinds that are not listed: name and age.
-    other: Layout,
+    pub(super) by_kind: Vec<Layout>,
+    /// The layout for unlisted kinds: name and age.
+    fallback: Layout,
     pub(super) name: Column,
     pub(super) age: Column,
 }
 
-/// The layouts that ship with the binary.
+/// The built-in layouts.
 pub(super) static LAYOUTS: LazyLock<Layouts> =
-    LazyLock::new(|| Layouts::read(COLUMNS).expect("the table of columns is part of the binary"));
+    LazyLock::new(|| Layouts::compile(COLUMNS).expect("the embedded columns.yaml is valid"));
 
-/// The layout of a kind that ships with the binary, by its group and name.
-pub(super) fn layout_of(group: &str, kind: &str) -> &'static Layout {
+/// Returns the layout of a built-in kind.
+pub(super) fn layout_for(group: &str, kind: &str) -> &'static Layout {
     let layouts = &*LAYOUTS;
-    let mut known = layouts.of_kinds.iter();
+    let mut known = layouts.by_kind.iter();
     known
         .find(|layout| layout.kind == kind && layout.group == group)
-        .unwrap_or(&layouts.other)
+        .unwrap_or(&layouts.fallback)
 }
 
-/// columns.yaml as it is written.
+/// The file format of `columns.yaml`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
-    common: BTreeMap<String, ColumnText>,
-    kinds: Vec<LayoutText>,
+    common: BTreeMap<String, ColumnSpec>,
+    kinds: Vec<LayoutSpec>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct LayoutText {
+struct LayoutSpec {
     #[serde(default)]
     group: String,
     kind: String,
-    columns: Vec<CommonOrOwn>,
+    columns: Vec<ColumnEntry>,
     #[serde(default)]
-    row_conditions: Vec<RowConditionText>,
+    row_conditions: Vec<RowConditionSpec>,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum CommonOrOwn {
+enum ColumnEntry {
     Common(String),
-    Own(Box<ColumnText>),
+    Inline(Box<ColumnSpec>),
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ColumnText {
+struct ColumnSpec {
     name: String,
     #[serde(default = "string")]
     r#type: String,
@@ -96,14 +96,14 @@ struct ColumnText {
     priority: i64,
     value: String,
     or: Option<Value>,
-    /// The field whose description is that of the column: `core.v1.PodStatus.podIP`.
+    /// The field whose description the column reuses, such as `core.v1.PodStatus.podIP`.
     about: Option<String>,
     words: Option<String>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RowConditionText {
+struct RowConditionSpec {
     value: String,
     is: String,
     r#type: String,
@@ -116,25 +116,28 @@ fn string() -> String {
 }
 
 impl Layouts {
-    fn read(text: &str) -> Result<Self, String> {
-        let file: File = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+    fn compile(input: &str) -> Result<Self, String> {
+        let file: File = serde_saphyr::from_str(input).map_err(|error| error.to_string())?;
         let documents = schema::documents();
         let mut common = BTreeMap::new();
         for (name, column) in &file.common {
-            common.insert(name.clone(), column.read(&documents)?);
+            common.insert(name.clone(), column.compile(&documents)?);
         }
         let find = |name: &str| {
             let column = common.get(name).cloned();
             column.ok_or_else(|| format!("no common column {name:?}"))
         };
-        let mut of_kinds = Vec::with_capacity(file.kinds.len());
+        let mut by_kind = Vec::with_capacity(file.kinds.len());
         for kind in file.kinds {
             let columns = kind.columns.iter().map(|column| match column {
-                CommonOrOwn::Common(name) => find(name),
-                CommonOrOwn::Own(column) => column.read(&documents),
+                ColumnEntry::Common(name) => find(name),
+                ColumnEntry::Inline(column) => column.compile(&documents),
             });
-            let conditions = kind.row_conditions.into_iter().map(RowConditionText::read);
-            of_kinds.push(Layout {
+            let conditions = kind
+                .row_conditions
+                .into_iter()
+                .map(RowConditionSpec::compile);
+            by_kind.push(Layout {
                 columns: columns.collect::<Result<_, _>>()?,
                 conditions: conditions.collect::<Result<_, _>>()?,
                 group: kind.group,
@@ -142,24 +145,24 @@ impl Layouts {
             });
         }
         let (name, age) = (find("Name")?, find("Age")?);
-        let other = Layout {
+        let fallback = Layout {
             group: String::new(),
             kind: String::new(),
             columns: vec![name.clone(), age.clone()],
             conditions: Vec::new(),
         };
         Ok(Self {
-            of_kinds,
-            other,
+            by_kind,
+            fallback,
             name,
             age,
         })
     }
 }
 
-impl ColumnText {
-    fn read(&self, documents: &Map) -> Result<Column, String> {
-        let otherwise = self
+impl ColumnSpec {
+    fn compile(&self, documents: &Map) -> Result<Column, String> {
+        let default = self
             .or
             .clone()
             .unwrap_or_else(|| match self.r#type.as_str() {
@@ -169,9 +172,8 @@ impl ColumnText {
             });
         let words = self.words.clone();
         let description = match &self.about {
-            Some(field) => {
-                described(field, documents).ok_or_else(|| format!("{field} has no description"))?
-            }
+            Some(field) => field_description(field, documents)
+                .ok_or_else(|| format!("{field} has no description"))?,
             None => words.unwrap_or_default(),
         };
         Ok(Column {
@@ -180,13 +182,13 @@ impl ColumnText {
             format: self.format.clone(),
             description,
             priority: self.priority,
-            cells: Cells::Builtin(Expression::parse(&self.value)?, otherwise),
+            cells: Cells::Builtin(Expression::parse(&self.value)?, default),
         })
     }
 }
 
-impl RowConditionText {
-    fn read(self) -> Result<RowCondition, String> {
+impl RowConditionSpec {
+    fn compile(self) -> Result<RowCondition, String> {
         Ok(RowCondition {
             value: Expression::parse(&self.value)?,
             is: self.is,
@@ -200,8 +202,8 @@ impl RowConditionText {
     }
 }
 
-/// The description of a field. The name of its definition comes without the part that all such names begin with.
-fn described(field: &str, documents: &Map) -> Option<String> {
+/// Returns the OpenAPI description of a field. The model name is given without its common package prefix.
+fn field_description(field: &str, documents: &Map) -> Option<String> {
     let (definition, field) = field.rsplit_once('.')?;
     let package = match definition.starts_with("meta.") {
         true => "io.k8s.apimachinery.pkg.apis",

@@ -1,75 +1,75 @@
-//! Objects as rows of a table, as `kubectl get` prints them: `data/columns.yaml`.
+//! Converts objects to `Table` rows for `kubectl get`.
 //!
-//! The columns of a kind are data, which is read when the first table is made (`layout`). For each cell, columns.yaml
-//! has an expression (`expression`): a path into the object (`path`), or a function over paths (`functions`). Custom
-//! kinds have columns of their own (`custom`).
+//! The columns of built-in kinds are defined in `data/columns.yaml`, which is parsed on first use (`layout`). Each
+//! column has an `expression`: a path (`jsonpath`), or a function applied to paths (`functions`). Custom resources
+//! define their columns in the CRD (`custom`).
 
-mod age;
+mod accessors;
 mod cluster;
 mod custom;
+mod duration;
 mod expression;
 mod functions;
+mod jsonpath;
 mod layout;
-mod networks;
-mod path;
+mod networking;
 mod pods;
 mod selectors;
 mod storage;
 #[cfg(test)]
 mod tests;
-mod tree;
 mod workloads;
 
 use std::cell::OnceCell;
 
-pub use age::seconds;
 pub use custom::custom_columns;
+pub use duration::parse_timestamp;
 use expression::{Context, Expression, List};
-use layout::{Layout, RowCondition, layout_of};
-use path::Path;
+use jsonpath::Path;
+use layout::{Layout, RowCondition, layout_for};
 
 use crate::json::{Map, Value, json};
-use crate::scheme::kind::Kind;
+use crate::scheme::api_resource::ApiResource;
 
-/// What goes into `object` of each row.
+/// The `includeObject` option: what the `object` field of each row contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Include {
+pub enum IncludeObject {
     /// `PartialObjectMetadata`.
     #[default]
     Metadata,
-    /// The whole object.
+    /// The full object.
     Object,
-    /// Nothing.
+    /// No object.
     None,
 }
 
-/// A column of a kind's table.
+/// A table column.
 #[derive(Clone, Debug)]
 pub struct Column {
-    /// As it is printed, except for upper and lower case.
+    /// The column header, which kubectl prints in uppercase.
     pub name: String,
-    /// Type of its cells, as OpenAPI names it.
+    /// The OpenAPI type of the cells.
     pub cell_type: String,
-    /// More about the type, such as `name` for the name of the object.
+    /// An OpenAPI format modifier, such as `name` for the object's name.
     pub format: String,
-    /// For people.
+    /// A human-readable description.
     pub description: String,
-    /// 0, or more if it is printed only when asked for.
+    /// Columns with a priority above 0 are printed only with `-o wide`.
     pub priority: i64,
     cells: Cells,
 }
 
-/// How the cells of a column are made.
+/// The source of a column's cells.
 #[derive(Clone, Debug)]
 enum Cells {
-    /// An expression of columns.yaml, and the cell of objects that have no value for it.
+    /// An expression from `columns.yaml`, and the default for objects where it has no value.
     Builtin(Expression, Value),
-    /// By the path that a custom kind gave.
+    /// A JSONPath from a CRD.
     Custom(Path),
 }
 
 impl Column {
-    /// As it stands in `columnDefinitions`.
+    /// Returns the entry for `columnDefinitions`.
     #[must_use]
     pub fn definition(&self) -> Value {
         json!({
@@ -83,9 +83,9 @@ impl Column {
 
     fn cell(&self, context: &Context<'_>) -> Value {
         match &self.cells {
-            Cells::Builtin(expression, otherwise) => expression
+            Cells::Builtin(expression, default) => expression
                 .evaluate(context)
-                .unwrap_or_else(|| otherwise.clone()),
+                .unwrap_or_else(|| default.clone()),
             Cells::Custom(path) => {
                 custom::custom_cell(&self.cell_type, path.first(context.object), context.now)
             }
@@ -93,107 +93,127 @@ impl Column {
     }
 }
 
-/// The columns of a kind.
+/// Returns the columns of a resource.
 #[must_use]
-pub fn columns(kind: &Kind) -> &[Column] {
-    Look::of(kind).columns
+pub fn columns(resource: &ApiResource) -> &[Column] {
+    TableLayout::new(resource).columns
 }
 
-/// Makes the rows of a list one at a time, so that its objects need not all be decoded at once.
-pub struct ListRows<'a> {
+/// Converts a list one row at a time, so that its objects need not all be decoded up front.
+pub struct TableConvertor<'a> {
     rows: Rows<'a>,
     list: List<'a>,
 }
 
-impl<'a> ListRows<'a> {
-    /// Whether a row depends on the other objects of the list. Only one storage class is marked as the default.
+impl<'a> TableConvertor<'a> {
+    /// Returns whether a row depends on the other objects in the list: only one storage class is marked as the default.
     #[must_use]
-    pub fn needs_list(kind: &Kind) -> bool {
-        kind.group == "storage.k8s.io" && kind.kind == "StorageClass"
+    pub fn needs_list(resource: &ApiResource) -> bool {
+        resource.group == "storage.k8s.io" && resource.kind == "StorageClass"
     }
 
-    /// `list` may be empty unless [`Self::needs_list`]. `now` is in seconds since 1970.
+    /// Creates a convertor. `list` may be empty unless [`Self::needs_list`] is true. `now` is in Unix seconds.
     #[must_use]
-    pub fn new(kind: &'a Kind, list: &'a [Value], include: Include, now: i64) -> Self {
-        let look = Look::of(kind);
+    pub fn new(
+        resource: &'a ApiResource,
+        list: &'a [Value],
+        include: IncludeObject,
+        now: i64,
+    ) -> Self {
+        let layout = TableLayout::new(resource);
         Self {
-            rows: Rows { look, include, now },
-            list: List::of(list),
+            rows: Rows {
+                layout,
+                include,
+                now,
+            },
+            list: List::new(list),
         }
     }
 
-    /// The row of an object.
+    /// Returns the row for an object.
     #[must_use]
     pub fn row(&self, object: &Value) -> Value {
         self.rows.row(object, &self.list)
     }
 
-    /// A `Table` of some rows; `metadata` becomes the table's.
+    /// Builds a `Table` from rows and list metadata.
     #[must_use]
-    pub fn table(&self, rows: Vec<Value>, has_columns: bool, metadata: Value) -> Value {
-        whole(self.rows.look.columns, rows, has_columns, metadata)
+    pub fn table(&self, rows: Vec<Value>, with_columns: bool, metadata: Value) -> Value {
+        build_table(self.rows.layout.columns, rows, with_columns, metadata)
     }
 }
 
-/// A `Table` of one object that is not in a list, as for a get or an event of a watch. It differs from a list of one:
-/// only lists mark the default storage class.
+/// Builds a `Table` for a single object, as for a get or a watch event. Unlike a list with one item, it does not mark
+/// the default storage class.
 #[must_use]
-pub fn table_of_one(
-    kind: &Kind,
+pub fn object_table(
+    resource: &ApiResource,
     object: &Value,
-    include: Include,
-    has_columns: bool,
+    include: IncludeObject,
+    with_columns: bool,
     metadata: Value,
     now: i64,
 ) -> Value {
-    one(Look::of(kind), object, include, has_columns, metadata, now)
+    single_row_table(
+        TableLayout::new(resource),
+        object,
+        include,
+        with_columns,
+        metadata,
+        now,
+    )
 }
 
-/// A `Table` of a `Scale` of `autoscaling/v1`, as the subresource `scale` has it, whatever kind it is of.
+/// Builds a `Table` for an `autoscaling/v1` `Scale`, the `scale` subresource of any resource.
 #[must_use]
-pub fn table_of_scale(
+pub fn scale_table(
     scale: &Value,
-    include: Include,
-    has_columns: bool,
+    include: IncludeObject,
+    with_columns: bool,
     metadata: Value,
     now: i64,
 ) -> Value {
-    let look = layout_of("autoscaling", "Scale").into();
-    one(look, scale, include, has_columns, metadata, now)
+    let layout = layout_for("autoscaling", "Scale").into();
+    single_row_table(layout, scale, include, with_columns, metadata, now)
 }
 
-fn one(
-    look: Look<'_>,
+fn single_row_table(
+    layout: TableLayout<'_>,
     object: &Value,
-    include: Include,
-    has_columns: bool,
+    include: IncludeObject,
+    with_columns: bool,
     metadata: Value,
     now: i64,
 ) -> Value {
-    let rows = Rows { look, include, now };
-    let row = rows.row(object, &List::of(&[]));
-    whole(look.columns, vec![row], has_columns, metadata)
+    let rows = Rows {
+        layout,
+        include,
+        now,
+    };
+    let row = rows.row(object, &List::new(&[]));
+    build_table(layout.columns, vec![row], with_columns, metadata)
 }
 
-/// An object reduced to its metadata: `PartialObjectMetadata`.
+/// Converts an object to `PartialObjectMetadata`.
 #[must_use]
-pub fn partial(object: &Value) -> Value {
+pub fn partial_object_metadata(object: &Value) -> Value {
     let mut partial = Map::new();
     partial.insert("kind", "PartialObjectMetadata".into());
     partial.insert("apiVersion", "meta.k8s.io/v1".into());
-    // Built by hand, because this is most of the work for a row, and `json!` would use a serializer.
+    // Built by hand because this dominates the cost of a row, and `json!` would go through a serializer.
     let metadata = object.get("metadata").cloned();
     let metadata = metadata.unwrap_or_else(|| Value::Object(Map::new()));
     partial.insert("metadata", metadata);
     Value::Object(partial)
 }
 
-fn whole(columns: &[Column], rows: Vec<Value>, has_columns: bool, metadata: Value) -> Value {
+fn build_table(columns: &[Column], rows: Vec<Value>, with_columns: bool, metadata: Value) -> Value {
     let mut table = Map::new();
     table.insert("kind", "Table".into());
     table.insert("apiVersion", "meta.k8s.io/v1".into());
     table.insert("metadata", metadata);
-    if has_columns {
+    if with_columns {
         let definitions = columns.iter().map(Column::definition).collect();
         table.insert("columnDefinitions", definitions);
     }
@@ -201,20 +221,20 @@ fn whole(columns: &[Column], rows: Vec<Value>, has_columns: bool, metadata: Valu
     Value::Object(table)
 }
 
-fn row(cells: Vec<Value>, object: &Value, include: Include) -> Value {
+fn row(cells: Vec<Value>, object: &Value, include: IncludeObject) -> Value {
     let mut row = Map::new();
     row.insert("cells", Value::Array(cells));
     let object = match include {
-        Include::Metadata => Some(partial(object)),
-        Include::Object => Some(object.clone()),
-        Include::None => None,
+        IncludeObject::Metadata => Some(partial_object_metadata(object)),
+        IncludeObject::Object => Some(object.clone()),
+        IncludeObject::None => None,
     };
     row.extend(object.map(|object| ("object".to_owned(), object)));
     Value::Object(row)
 }
 
 impl<'a> List<'a> {
-    fn of(objects: &'a [Value]) -> Self {
+    fn new(objects: &'a [Value]) -> Self {
         let default_class = OnceCell::new();
         Self {
             objects,
@@ -223,26 +243,26 @@ impl<'a> List<'a> {
     }
 }
 
-/// How the rows of a kind are made.
+/// The columns and row conditions of a built-in or custom resource.
 #[derive(Clone, Copy)]
-struct Look<'a> {
+struct TableLayout<'a> {
     columns: &'a [Column],
     conditions: &'a [RowCondition],
 }
 
-impl<'a> Look<'a> {
-    fn of(kind: &'a Kind) -> Self {
-        match &kind.custom {
+impl<'a> TableLayout<'a> {
+    fn new(resource: &'a ApiResource) -> Self {
+        match &resource.custom {
             Some(custom) => Self {
-                columns: &custom.columns,
+                columns: custom::columns_of(custom),
                 conditions: &[],
             },
-            None => layout_of(&kind.group, &kind.kind).into(),
+            None => layout_for(&resource.group, &resource.kind).into(),
         }
     }
 }
 
-impl From<&'static Layout> for Look<'_> {
+impl From<&'static Layout> for TableLayout<'_> {
     fn from(layout: &'static Layout) -> Self {
         Self {
             columns: &layout.columns,
@@ -251,10 +271,10 @@ impl From<&'static Layout> for Look<'_> {
     }
 }
 
-/// What all rows of a table have in common.
+/// The state shared by all rows of a table.
 struct Rows<'a> {
-    look: Look<'a>,
-    include: Include,
+    layout: TableLayout<'a>,
+    include: IncludeObject,
     now: i64,
 }
 
@@ -265,12 +285,12 @@ impl Rows<'_> {
             now: self.now,
             list,
         };
-        let columns = self.look.columns.iter();
+        let columns = self.layout.columns.iter();
         let cells = columns.map(|column| column.cell(&context)).collect();
         let mut row = row(cells, object, self.include);
-        let conditions = self.look.conditions.iter();
+        let conditions = self.layout.conditions.iter();
         let mut conditions = conditions
-            .filter(|condition| condition.holds(&context))
+            .filter(|condition| condition.matches(&context))
             .peekable();
         if conditions.peek().is_some() {
             row["conditions"] = conditions.map(|one| one.condition.clone()).collect();

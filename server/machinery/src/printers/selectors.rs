@@ -1,36 +1,36 @@
-//! Labels and selectors as text.
+//! Formats labels and selectors.
 
+use super::accessors::{as_str, display, fields, items};
 use super::expression::Call;
-use super::tree::{fields, items, printed, text};
 use crate::json::Value;
 
-/// Labels with `,` between them; `<none>` if there are none.
+/// Joins labels with commas. Returns `<none>` if there are none.
 pub(super) fn labels(call: &Call<'_>) -> Option<Value> {
-    let fields = fields(call.tree(0));
+    let fields = fields(call.arg(0));
     let mut lines: Vec<String> = fields
-        .map(|(name, value)| format!("{name}={}", printed(value)))
+        .map(|(name, value)| format!("{name}={}", display(value)))
         .collect();
     if lines.is_empty() {
         return Some("<none>".into());
     }
-    // As upstream sorts the lines, not the names, `a.b=1` comes before `a=1`.
+    // Upstream sorts the formatted pairs, not the keys, so `a.b=1` precedes `a=1`.
     lines.sort_unstable();
     Some(lines.join(",").into())
 }
 
-/// A label selector in one line; `<error>` if it cannot be read.
+/// Formats a label selector, or `<error>` if it is invalid.
 pub(super) fn selector(call: &Call<'_>) -> Option<Value> {
     let selector = call.value(0)?;
     let mut requirements: Vec<(&str, String)> = Vec::new();
     for (name, value) in fields(&selector["matchLabels"]) {
-        requirements.push((name.as_str(), format!("{name}={}", printed(value))));
+        requirements.push((name.as_str(), format!("{name}={}", display(value))));
     }
     for requirement in items(&selector["matchExpressions"]) {
-        let name = text(&requirement["key"]);
-        let mut values: Vec<&str> = items(&requirement["values"]).iter().map(text).collect();
+        let name = as_str(&requirement["key"]);
+        let mut values: Vec<&str> = items(&requirement["values"]).iter().map(as_str).collect();
         values.sort_unstable();
         let values = values.join(",");
-        let line = match text(&requirement["operator"]) {
+        let line = match as_str(&requirement["operator"]) {
             "In" => format!("{name} in ({values})"),
             "NotIn" => format!("{name} notin ({values})"),
             "Exists" => name.to_owned(),
@@ -44,33 +44,33 @@ pub(super) fn selector(call: &Call<'_>) -> Option<Value> {
     Some(lines.join(",").into())
 }
 
-/// The parameters for a binding of an admission policy: their name, or their selector as Go prints it.
+/// Formats the `paramRef` of an admission policy binding: its name, or its selector as Go prints it.
 pub(super) fn parameters(call: &Call<'_>) -> Option<Value> {
     let reference = call.value(0)?;
-    match (text(&reference["namespace"]), text(&reference["name"])) {
+    match (as_str(&reference["namespace"]), as_str(&reference["name"])) {
         (_, "") => {}
-        // It is not known here whether the parameters are in namespaces.
+        // Whether the parameter resource is namespaced is unknown here.
         ("", name) => return Some(format!("*/{name}").into()),
         (namespace, name) => return Some(format!("{namespace}/{name}").into()),
     }
     let selector = reference.get("selector")?;
     let mut labels = String::new();
     for (name, value) in fields(&selector["matchLabels"]) {
-        labels.push_str(&format!("{name}: {},", printed(value)));
+        labels.push_str(&format!("{name}: {},", display(value)));
     }
     let mut expressions = String::new();
     for requirement in items(&selector["matchExpressions"]) {
-        let values: Vec<&str> = items(&requirement["values"]).iter().map(text).collect();
+        let values: Vec<&str> = items(&requirement["values"]).iter().map(as_str).collect();
         expressions.push_str(&format!(
             "LabelSelectorRequirement{{Key:{},Operator:{},Values:[{}],}},",
-            text(&requirement["key"]),
-            text(&requirement["operator"]),
+            as_str(&requirement["key"]),
+            as_str(&requirement["operator"]),
             values.join(" ")
         ));
     }
-    let text = format!(
+    let cell = format!(
         "&LabelSelector{{MatchLabels:map[string]string{{{labels}}},\
          MatchExpressions:[]LabelSelectorRequirement{{{expressions}}},}}"
     );
-    Some(text.into())
+    Some(cell.into())
 }

@@ -1,14 +1,14 @@
-//! Cells of volumes, claims and classes.
+//! Cells for volumes, claims and storage classes.
 
 use std::cmp::Reverse;
 
-use super::age;
+use super::accessors::{as_str, items};
+use super::duration;
 use super::expression::Call;
-use super::functions::amount;
-use super::tree::{items, text};
+use super::functions::format_quantity;
 use crate::json::Value;
 
-/// The short forms of access modes, in the order in which they are listed.
+/// The abbreviations of access modes, in display order.
 const MODES: [(&str, &str); 4] = [
     ("ReadWriteOnce", "RWO"),
     ("ReadOnlyMany", "ROX"),
@@ -22,25 +22,25 @@ const IS_DEFAULT: [&str; 2] = [
     "storageclass.beta.kubernetes.io/is-default-class",
 ];
 
-/// `RWO,ROX`.
+/// Returns modes such as `RWO,ROX`.
 pub(super) fn access_modes(call: &Call<'_>) -> Option<Value> {
-    Some(short_modes(call.tree(0)).into())
+    Some(short_modes(call.arg(0)).into())
 }
 
 fn short_modes(modes: &Value) -> String {
-    let has = |mode: &str| items(modes).iter().any(|one| text(one) == mode);
+    let has = |mode: &str| items(modes).iter().any(|one| as_str(one) == mode);
     let known = MODES.iter().filter(|(mode, _)| has(mode));
     let short: Vec<&str> = known.map(|(_, short)| *short).collect();
     short.join(",")
 }
 
-/// The capacity of the volume that a claim is bound to.
+/// Returns the capacity of a bound PVC.
 pub(super) fn claim_capacity(call: &Call<'_>) -> Option<Value> {
     let claim = bound(call)?;
-    Some(amount(&claim["status"]["capacity"]["storage"]).into())
+    Some(format_quantity(&claim["status"]["capacity"]["storage"]).into())
 }
 
-/// The access modes of the volume that a claim is bound to.
+/// Returns the access modes of a bound PVC.
 pub(super) fn claim_modes(call: &Call<'_>) -> Option<Value> {
     let claim = bound(call)?;
     Some(short_modes(&claim["status"]["accessModes"]).into())
@@ -48,13 +48,13 @@ pub(super) fn claim_modes(call: &Call<'_>) -> Option<Value> {
 
 fn bound<'a>(call: &Call<'a>) -> Option<&'a Value> {
     let claim = call.object();
-    let is_bound = !text(&claim["spec"]["volumeName"]).is_empty();
+    let is_bound = !as_str(&claim["spec"]["volumeName"]).is_empty();
     is_bound.then_some(claim)
 }
 
-/// The name of a storage class, and in a list whether it is the default.
+/// Returns the name of a storage class. In a list, the default class is marked.
 pub(super) fn class_name(call: &Call<'_>) -> Option<Value> {
-    let name = text(&call.object()["metadata"]["name"]);
+    let name = as_str(&call.object()["metadata"]["name"]);
     let list = call.context.list;
     let default = list
         .default_class
@@ -65,26 +65,26 @@ pub(super) fn class_name(call: &Call<'_>) -> Option<Value> {
     })
 }
 
-/// The newest class that is marked as the default. Of several new ones, the first by name.
+/// Returns the newest class that is annotated as the default. Ties are broken by name.
 fn default_class(classes: &[Value]) -> Option<&str> {
     let is_marked = |class: &&Value| {
         let annotations = &class["metadata"]["annotations"];
         IS_DEFAULT
             .iter()
-            .any(|mark| text(&annotations[*mark]) == "true")
+            .any(|mark| as_str(&annotations[*mark]) == "true")
     };
     let rank = |class: &&Value| {
-        let created = age::seconds(text(&class["metadata"]["creationTimestamp"]));
+        let created = duration::parse_timestamp(as_str(&class["metadata"]["creationTimestamp"]));
         (
             Reverse(created),
-            text(&class["metadata"]["name"]).to_owned(),
+            as_str(&class["metadata"]["name"]).to_owned(),
         )
     };
     let default = classes.iter().filter(is_marked).min_by_key(rank)?;
-    Some(text(&default["metadata"]["name"]))
+    Some(as_str(&default["metadata"]["name"]))
 }
 
-/// The state of a claim for devices.
+/// Returns the state of a ResourceClaim.
 pub(super) fn claim_state(call: &Call<'_>) -> Option<Value> {
     let claim = call.object();
     let is_deleted = !claim["metadata"]["deletionTimestamp"].is_null();
@@ -96,7 +96,7 @@ pub(super) fn claim_state(call: &Call<'_>) -> Option<Value> {
         ("allocated", is_allocated),
         ("reserved", is_reserved),
     ];
-    let holding = states.iter().filter(|(_, holds)| *holds);
-    let holding: Vec<&str> = holding.map(|(state, _)| *state).collect();
-    Some(holding.join(",").into())
+    let active = states.iter().filter(|(_, is_active)| *is_active);
+    let active: Vec<&str> = active.map(|(state, _)| *state).collect();
+    Some(active.join(",").into())
 }

@@ -1,11 +1,11 @@
-//! Cells of jobs and autoscalers.
+//! Cells for jobs and autoscalers.
 
+use super::accessors::{as_int, as_str, has_condition, items};
 use super::expression::Call;
-use super::functions::amount;
-use super::tree::{has_condition, items, number, text};
+use super::functions::format_quantity;
 use crate::json::Value;
 
-/// The state of a job.
+/// Returns the status of a job.
 pub(super) fn job_status(call: &Call<'_>) -> Option<Value> {
     let job = call.object();
     let has = |name| has_condition(&job["status"]["conditions"], name);
@@ -25,26 +25,26 @@ pub(super) fn job_status(call: &Call<'_>) -> Option<Value> {
     Some(status.into())
 }
 
-/// `1/3`, or `0/1 of 3` where any pod of several may complete the job.
+/// Returns `1/3`, or `0/1 of 3` if any one of several parallel pods completes the job.
 pub(super) fn job_completions(call: &Call<'_>) -> Option<Value> {
     let job = call.object();
-    let done = number(&job["status"]["succeeded"]);
-    let text = match (
+    let done = as_int(&job["status"]["succeeded"]);
+    let cell = match (
         job["spec"]["completions"].as_i64(),
-        number(&job["spec"]["parallelism"]),
+        as_int(&job["spec"]["parallelism"]),
     ) {
-        (Some(wanted), _) => format!("{done}/{wanted}"),
+        (Some(desired), _) => format!("{done}/{desired}"),
         (None, parallelism @ 2..) => format!("{done}/1 of {parallelism}"),
         (None, _) => format!("{done}/1"),
     };
-    Some(text.into())
+    Some(cell.into())
 }
 
-/// The current and the wanted value of each metric of an autoscaler: `cpu: <unknown>/80%`. Only the first two are
-/// shown, and how many more there are.
+/// Returns the current and target value of an autoscaler's metrics, such as `cpu: <unknown>/80%`. Shows the first two
+/// and the number of omitted metrics.
 pub(super) fn scaling_targets(call: &Call<'_>) -> Option<Value> {
     let (spec, status) = (&call.object()["spec"], &call.object()["status"]);
-    // Version 1 knows of one metric only.
+    // `autoscaling/v1` supports only one metric.
     if let Some(target) = spec["targetCPUUtilizationPercentage"].as_i64() {
         let current = percent(&status["currentCPUUtilizationPercentage"]);
         let current = current.unwrap_or_else(unknown);
@@ -54,20 +54,20 @@ pub(super) fn scaling_targets(call: &Call<'_>) -> Option<Value> {
     if metrics.is_empty() {
         return None;
     }
-    let current = |place: usize| &status["currentMetrics"][place];
-    let shown = metrics.iter().enumerate().take(2);
-    let shown: Vec<String> = shown
-        .map(|(place, metric)| scaling_target(metric, current(place)))
+    let current = |index: usize| &status["currentMetrics"][index];
+    let displayed = metrics.iter().enumerate().take(2);
+    let displayed: Vec<String> = displayed
+        .map(|(index, metric)| scaling_target(metric, current(index)))
         .collect();
-    let shown = shown.join(", ");
+    let displayed = displayed.join(", ");
     Some(match metrics.len() {
-        0..=2 => shown.into(),
-        all => format!("{shown} + {} more...", all - 2).into(),
+        0..=2 => displayed.into(),
+        all => format!("{displayed} + {} more...", all - 2).into(),
     })
 }
 
 fn scaling_target(metric: &Value, status: &Value) -> String {
-    let source = match text(&metric["type"]) {
+    let source = match as_str(&metric["type"]) {
         "Resource" => "resource",
         "ContainerResource" => "containerResource",
         "Pods" => "pods",
@@ -79,19 +79,19 @@ fn scaling_target(metric: &Value, status: &Value) -> String {
     let target = &metric["target"];
     let now = |name: &str| match &current[name] {
         Value::Null => unknown(),
-        value => amount(value),
+        value => format_quantity(value),
     };
     let average = || {
         format!(
             "{}/{}",
             now("averageValue"),
-            amount(&target["averageValue"])
+            format_quantity(&target["averageValue"])
         )
     };
     let is_average = !target["averageValue"].is_null();
     match source {
         "resource" | "containerResource" => {
-            let name = text(&metric["name"]);
+            let name = as_str(&metric["name"]);
             if is_average {
                 return format!("{name}: {}", average());
             }
@@ -102,7 +102,7 @@ fn scaling_target(metric: &Value, status: &Value) -> String {
         }
         "pods" => average(),
         _ if is_average => format!("{} (avg)", average()),
-        _ => format!("{}/{}", now("value"), amount(&target["value"])),
+        _ => format!("{}/{}", now("value"), format_quantity(&target["value"])),
     }
 }
 

@@ -1,62 +1,63 @@
-//! Lists of resources, and the resources that a whole pod asks for.
+//! `ResourceList` arithmetic, and the total resources and QoS class of a pod.
 
 use std::collections::{BTreeMap, HashMap};
 
 use super::quantity::Quantity;
 use crate::json::{Map, Text, Value};
 
-/// Amounts by the names of resources.
-pub(crate) type Amounts = BTreeMap<String, Quantity>;
+/// Quantities by resource name.
+pub(crate) type ResourceList = BTreeMap<String, Quantity>;
 
-/// Reads a list of resources; what is no amount is left out.
-pub(crate) fn read(list: &Value) -> Amounts {
+/// Parses a `ResourceList`, skipping invalid quantities.
+pub(crate) fn from_value(list: &Value) -> ResourceList {
     let entries = list.as_object().into_iter().flatten();
-    let amount =
-        |(name, value): (&Text, &Value)| Some((name.to_string(), Quantity::of(value).ok()?));
-    entries.filter_map(amount).collect()
+    let quantity = |(name, value): (&Text, &Value)| {
+        Some((name.to_string(), Quantity::from_value(value).ok()?))
+    };
+    entries.filter_map(quantity).collect()
 }
 
-/// Writes a list of resources.
-pub(crate) fn write(list: &Amounts) -> Value {
+/// Serializes a `ResourceList`.
+pub(crate) fn to_value(list: &ResourceList) -> Value {
     let entries = list.iter();
     entries
-        .map(|(name, amount)| (name, amount.to_string()))
+        .map(|(name, quantity)| (name, quantity.to_string()))
         .collect()
 }
 
-/// Adds one list to another.
-pub(crate) fn add(list: &mut Amounts, other: &Amounts) {
-    for (name, amount) in other {
+/// Adds `other` to `list`.
+pub(crate) fn add(list: &mut ResourceList, other: &ResourceList) {
+    for (name, quantity) in other {
         let sum = match list.get(name) {
-            Some(known) => known.plus(amount),
-            None => amount.clone(),
+            Some(existing) => existing.plus(quantity),
+            None => quantity.clone(),
         };
         list.insert(name.clone(), sum);
     }
 }
 
-/// Raises each amount to that of another list, if that is more.
-pub(crate) fn raise(list: &mut Amounts, other: &Amounts) {
-    for (name, amount) in other {
-        if list.get(name).is_none_or(|known| amount > known) {
-            list.insert(name.clone(), amount.clone());
+/// Sets each quantity in `list` to the maximum of itself and the one in `other`.
+pub(crate) fn merge_max(list: &mut ResourceList, other: &ResourceList) {
+    for (name, quantity) in other {
+        if list.get(name).is_none_or(|existing| quantity > existing) {
+            list.insert(name.clone(), quantity.clone());
         }
     }
 }
 
-/// Which amounts of a pod count.
+/// Which quantities count towards the total of a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum View {
-    /// The amounts in its spec. Ranges of limits use these.
+pub(crate) enum Accounting {
+    /// Only the spec. LimitRanger uses this.
     Spec,
-    /// Also what the pod holds while it is resized, and its overhead. Quotas use these.
-    Held,
+    /// Also the resources allocated during a resize, and the pod overhead. ResourceQuota uses this.
+    Allocated,
 }
 
-/// The statuses of a pod's containers, by name, if they say what a container holds. Empty if only the spec counts.
-fn statuses<'a>(pod: &'a Value, list: &str, view: View) -> HashMap<&'a str, &'a Value> {
+/// Returns the container statuses that report resources, by container name. Empty if only the spec counts.
+fn statuses<'a>(pod: &'a Value, list: &str, accounting: Accounting) -> HashMap<&'a str, &'a Value> {
     let mut statuses = HashMap::new();
-    if view == View::Spec {
+    if accounting == Accounting::Spec {
         return statuses;
     }
     for status in pod["status"][list].as_array().into_iter().flatten() {
@@ -71,27 +72,27 @@ fn name_of(container: &Value) -> &str {
     container["name"].as_str().unwrap_or_default()
 }
 
-/// What a container asks for, or what it holds, whichever is more. `field` is `requests` or `limits`.
-fn of_container(
+/// Returns the maximum of a container's desired and allocated resources. `field` is `requests` or `limits`.
+fn container_resources(
     container: &Value,
     status: Option<&Value>,
     field: &str,
     is_resize_infeasible: bool,
-) -> Amounts {
-    let wanted = read(&container["resources"][field]);
+) -> ResourceList {
+    let desired = from_value(&container["resources"][field]);
     let Some(status) = status else {
-        return wanted;
+        return desired;
     };
-    // If a resize is impossible, only what the container holds counts.
-    let mut held = match is_resize_infeasible {
-        true => Amounts::new(),
-        false => wanted,
+    // If the resize is infeasible, only the allocated resources count.
+    let mut allocated = match is_resize_infeasible {
+        true => ResourceList::new(),
+        false => desired,
     };
-    raise(&mut held, &read(&status["resources"][field]));
+    merge_max(&mut allocated, &from_value(&status["resources"][field]));
     if field == "requests" {
-        raise(&mut held, &read(&status["allocatedResources"]));
+        merge_max(&mut allocated, &from_value(&status["allocatedResources"]));
     }
-    held
+    allocated
 }
 
 fn is_resize_infeasible(pod: &Value) -> bool {
@@ -101,116 +102,122 @@ fn is_resize_infeasible(pod: &Value) -> bool {
     })
 }
 
-/// The most that a whole pod needs at any time of its life. `field` is `requests` or `limits`.
-pub(crate) fn of_pod(pod: &Value, field: &str, view: View) -> Amounts {
+/// Returns the peak resources of a pod over its lifetime. `field` is `requests` or `limits`.
+pub(crate) fn pod_totals(pod: &Value, field: &str, accounting: Accounting) -> ResourceList {
     let spec = &pod["spec"];
     let is_infeasible = is_resize_infeasible(pod);
-    // Only the first container of a name gets the status of that name, so that no status counts twice.
-    let mut known = statuses(pod, "containerStatuses", view);
-    let mut known_first = statuses(pod, "initContainerStatuses", view);
-    let mut sum = together(spec, |container, is_first| {
+    // If container names are duplicated, only the first gets the status, so that no status is counted twice.
+    let mut existing = statuses(pod, "containerStatuses", accounting);
+    let mut init_statuses = statuses(pod, "initContainerStatuses", accounting);
+    let mut sum = aggregate(spec, |container, is_init| {
         let name = name_of(container);
-        let status = match is_first {
-            true => known_first.remove(name).filter(|_| does_stay(container)),
-            false => known.remove(name),
+        let status = match is_init {
+            true => init_statuses.remove(name).filter(|_| is_sidecar(container)),
+            false => existing.remove(name),
         };
-        of_container(container, status, field, is_infeasible)
+        container_resources(container, status, field, is_infeasible)
     });
-    for (name, amount) in read(&spec["resources"][field]) {
-        if is_of_whole_pods(&name, view) {
-            sum.insert(name, amount);
+    for (name, quantity) in from_value(&spec["resources"][field]) {
+        if is_pod_level_resource(&name, accounting) {
+            sum.insert(name, quantity);
         }
     }
-    if view == View::Held {
-        let mut overhead = read(&spec["overhead"]);
-        // A resource without a limit does not get one from the overhead.
+    if accounting == Accounting::Allocated {
+        let mut overhead = from_value(&spec["overhead"]);
+        // The overhead does not add a limit to an unlimited resource.
         overhead.retain(|name, _| field == "requests" || sum.contains_key(name));
         add(&mut sum, &overhead);
     }
     sum
 }
 
-/// What the containers of a pod ask for together.
-pub(crate) fn of_containers(spec: &Value, field: &str) -> Amounts {
-    together(spec, |container, _| read(&container["resources"][field]))
+/// Returns the aggregated requests or limits of a pod's containers.
+pub(crate) fn container_totals(spec: &Value, field: &str) -> ResourceList {
+    aggregate(spec, |container, _| {
+        from_value(&container["resources"][field])
+    })
 }
 
-fn does_stay(container: &Value) -> bool {
+fn is_sidecar(container: &Value) -> bool {
     container["restartPolicy"] == "Always"
 }
 
-/// The containers in a list of a pod's spec.
+/// Returns the containers in a list of a pod spec.
 pub(crate) fn containers<'a>(spec: &'a Value, list: &str) -> impl Iterator<Item = &'a Value> {
     spec[list].as_array().into_iter().flatten()
 }
 
-/// The sum of all containers, or an init container with those that run beside it, whichever is more. `of` says what a
-/// container needs, and is told whether it is an init container.
-fn together(spec: &Value, mut of: impl FnMut(&Value, bool) -> Amounts) -> Amounts {
-    let mut sum = Amounts::new();
+/// Returns the larger of the sum of all long-running containers, and the peak of any init container plus the sidecars
+/// started before it. The callback returns a container's resources; its flag is set for init containers.
+fn aggregate(
+    spec: &Value,
+    mut resources_of: impl FnMut(&Value, bool) -> ResourceList,
+) -> ResourceList {
+    let mut sum = ResourceList::new();
     for container in containers(spec, "containers") {
-        add(&mut sum, &of(container, false));
+        add(&mut sum, &resources_of(container, false));
     }
-    // Init containers run one after the other, but some keep running. These count for all that follow.
-    let (mut staying, mut highest) = (Amounts::new(), Amounts::new());
+    // Init containers run sequentially, but sidecars keep running and count towards all later ones.
+    let (mut sidecars, mut peak) = (ResourceList::new(), ResourceList::new());
     for container in containers(spec, "initContainers") {
-        let mut own = of(container, true);
-        let does_stay = does_stay(container);
-        if does_stay {
-            add(&mut sum, &own);
+        let mut resources = resources_of(container, true);
+        let is_sidecar = is_sidecar(container);
+        if is_sidecar {
+            add(&mut sum, &resources);
         }
-        // The need can only grow for resources that this container itself asks for.
-        for (name, amount) in &mut own {
-            if let Some(others) = staying.get(name) {
-                *amount = match does_stay {
-                    true => others.plus(amount),
-                    false => amount.plus(others),
+        // The peak can only grow for resources that this container itself specifies.
+        for (name, quantity) in &mut resources {
+            if let Some(others) = sidecars.get(name) {
+                *quantity = match is_sidecar {
+                    true => others.plus(quantity),
+                    false => quantity.plus(others),
                 };
             }
         }
-        raise(&mut highest, &own);
-        if does_stay {
-            staying.extend(own);
+        merge_max(&mut peak, &resources);
+        if is_sidecar {
+            sidecars.extend(resources);
         }
     }
-    raise(&mut sum, &highest);
+    merge_max(&mut sum, &peak);
     sum
 }
 
-/// Whether a pod as a whole may ask for a resource.
-pub(crate) fn is_of_whole_pods(name: &str, view: View) -> bool {
-    matches!(name, "cpu" | "memory") || (view == View::Held && name.starts_with("hugepages-"))
+/// Returns whether a resource can be specified at the pod level.
+pub(crate) fn is_pod_level_resource(name: &str, accounting: Accounting) -> bool {
+    matches!(name, "cpu" | "memory")
+        || (accounting == Accounting::Allocated && name.starts_with("hugepages-"))
 }
 
-/// Whether a pod asks for something as a whole.
-pub(crate) fn has_own(spec: &Value) -> bool {
+/// Returns whether a pod specifies pod-level resources.
+pub(crate) fn has_pod_level_resources(spec: &Value) -> bool {
     let lists = ["requests", "limits"].map(|field| spec["resources"][field].as_object());
     let mut names = lists.into_iter().flatten().flat_map(Map::keys);
-    names.any(|name| is_of_whole_pods(name, View::Held))
+    names.any(|name| is_pod_level_resource(name, Accounting::Allocated))
 }
 
 const BEST_EFFORT: &str = "BestEffort";
 const BURSTABLE: &str = "Burstable";
 const GUARANTEED: &str = "Guaranteed";
 
-/// The quality of service of a pod: how well it is treated when there is not enough for all.
+/// Returns the QoS class of a pod.
 pub(crate) fn qos_class(spec: &Value) -> &'static str {
-    if has_own(spec) {
+    if has_pod_level_resources(spec) {
         return qos_class_of(spec);
     }
     let lists = ["initContainers", "containers"].into_iter();
-    common(lists.flat_map(|list| containers(spec, list).map(qos_class_of)))
+    common_class(lists.flat_map(|list| containers(spec, list).map(qos_class_of)))
 }
 
-/// The class of one container, or of a pod that has resources of its own.
+/// Returns the QoS class of a container, or of a pod with pod-level resources.
 fn qos_class_of(object: &Value) -> &'static str {
-    let amount = |field: &str, name: &str| {
-        let amount = Quantity::of(&object["resources"][field][name]);
-        amount.unwrap_or(Quantity::ZERO)
+    let quantity = |field: &str, name: &str| {
+        let quantity = Quantity::from_value(&object["resources"][field][name]);
+        quantity.unwrap_or(Quantity::ZERO)
     };
-    common(["cpu", "memory"].into_iter().map(|name| {
-        let request = amount("requests", name);
-        match request == amount("limits", name) {
+    common_class(["cpu", "memory"].into_iter().map(|name| {
+        let request = quantity("requests", name);
+        match request == quantity("limits", name) {
             false => BURSTABLE,
             true if request.is_zero() => BEST_EFFORT,
             true => GUARANTEED,
@@ -218,8 +225,8 @@ fn qos_class_of(object: &Value) -> &'static str {
     }))
 }
 
-/// The class that all have, or else `Burstable`.
-fn common(mut classes: impl Iterator<Item = &'static str>) -> &'static str {
+/// Returns the class that all have in common, or else `Burstable`.
+fn common_class(mut classes: impl Iterator<Item = &'static str>) -> &'static str {
     match classes.next() {
         None => BEST_EFFORT,
         Some(first) if classes.all(|class| class == first) => first,

@@ -1,4 +1,4 @@
-//! TODO
+//! Compute resources: `Quantity` and `ResourceList`.
 
 pub(crate) mod list;
 pub mod quantity;

@@ -1,8 +1,8 @@
-//! Amounts of resources as Kubernetes writes them: `100m`, `1.5`, `2Gi`, `1e3`. This module reads, compares and adds
-//! them, and writes them in the form that clients get back.
+//! Kubernetes quantities, such as `100m`, `1.5`, `2Gi` and `1e3`: parsing, comparison, arithmetic and canonical
+//! formatting.
 //!
-//! An amount is kept in nanos (10^-9 units). Smaller parts are rounded away from zero. The largest amount is 10^29
-//! units, or 2^63-1 with a binary suffix, as in upstream.
+//! A quantity is stored in nanos (10^-9 units), rounded away from zero. The maximum is 10^29 units, or 2^63-1 with a
+//! binary suffix, as in upstream.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,22 +10,22 @@ use std::str::FromStr;
 
 use crate::json::Value;
 
-/// Nanos in a unit.
-const UNIT: u128 = 1_000_000_000;
+/// The number of nanos in one unit.
+const NANOS_PER_UNIT: u128 = 1_000_000_000;
 
-/// The most nanos that an amount may have.
-const MOST: u128 = UNIT * 100_000_000_000_000_000_000_000_000_000;
+/// The maximum quantity, in nanos.
+const MAX_NANOS: u128 = NANOS_PER_UNIT * 100_000_000_000_000_000_000_000_000_000;
 
-/// The most units of an amount with a binary suffix.
-const MOST_BINARY: u128 = i64::MAX as u128;
+/// The maximum quantity with a binary suffix, in units.
+const MAX_BINARY_UNITS: u128 = i64::MAX as u128;
 
 /// Binary suffixes by powers of 1024.
 const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
-/// Decimal suffixes by powers of 1000, from 10^-9 on.
+/// Decimal suffixes by powers of 1000, starting at 10^-9.
 const DECIMAL: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
 
-/// How an amount was written, which decides how it is written again.
+/// The notation that a quantity was parsed from and is formatted in (upstream's `Format`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Notation {
     /// `1`, `100m`, `2M`.
@@ -36,23 +36,23 @@ enum Notation {
     Binary,
 }
 
-/// An amount of something.
+/// A fixed-point quantity, like upstream's `resource.Quantity`.
 #[derive(Clone, Debug)]
 pub struct Quantity {
     nanos: i128,
     notation: Notation,
-    /// The text that it was read from, if it is written back unchanged.
-    text: Option<Box<str>>,
+    /// The original string, if upstream would preserve it when formatting.
+    source: Option<Box<str>>,
 }
 
-/// Why a text is not an amount, in upstream's words.
+/// An error from parsing a quantity. The messages are upstream's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParseError {
-    /// The text does not look like an amount.
+    /// The string does not have the format of a quantity.
     Format,
-    /// Its number cannot be read.
+    /// The numeric part is invalid.
     Number,
-    /// Its suffix is unknown.
+    /// The suffix is unknown.
     Suffix,
 }
 
@@ -72,7 +72,7 @@ impl fmt::Display for ParseError {
 impl std::error::Error for ParseError {}
 
 impl Quantity {
-    /// In billionths.
+    /// Returns the value in nanos.
     pub(crate) fn nanos(&self) -> i128 {
         self.nanos
     }
@@ -81,103 +81,103 @@ impl Quantity {
     pub const ZERO: Self = Self {
         nanos: 0,
         notation: Notation::Decimal,
-        text: None,
+        source: None,
     };
 
-    /// A whole number of units.
+    /// Creates a quantity from a whole number of units.
     #[must_use]
-    pub fn count(number: u32) -> Self {
+    pub fn from_units(number: u32) -> Self {
         Self {
-            nanos: i128::from(number) * UNIT.cast_signed(),
+            nanos: i128::from(number) * NANOS_PER_UNIT.cast_signed(),
             ..Self::ZERO
         }
     }
 
-    /// Reads text or a number.
+    /// Parses a JSON string or number.
     ///
     /// # Errors
     ///
-    /// If it is neither, or no amount.
-    pub fn of(value: &Value) -> Result<Self, ParseError> {
+    /// Fails if the value has another type or is not a valid quantity.
+    pub fn from_value(value: &Value) -> Result<Self, ParseError> {
         match value {
-            Value::String(text) => text.trim().parse(),
+            Value::String(source) => source.trim().parse(),
             Value::Number(number) => number.to_string().parse(),
             _ => Err(ParseError::Format),
         }
     }
 
-    /// Whether the amount is zero.
+    /// Returns whether the quantity is zero.
     #[must_use]
     pub fn is_zero(&self) -> bool {
         self.nanos == 0
     }
 
-    /// Whether the amount is less than zero.
+    /// Returns whether the quantity is negative.
     #[must_use]
     pub fn is_negative(&self) -> bool {
         self.nanos < 0
     }
 
-    /// Whether it has no parts smaller than one.
+    /// Returns whether the quantity has no fractional part.
     #[must_use]
-    pub fn is_whole(&self) -> bool {
-        self.nanos % UNIT.cast_signed() == 0
+    pub fn is_integer(&self) -> bool {
+        self.nanos % NANOS_PER_UNIT.cast_signed() == 0
     }
 
-    /// The amount as a number that may be slightly inexact.
+    /// Returns the approximate value as a float.
     #[must_use]
     pub fn to_float(&self) -> f64 {
-        self.nanos as f64 / UNIT as f64
+        self.nanos as f64 / NANOS_PER_UNIT as f64
     }
 
-    /// Whole units, rounded away from zero.
+    /// Returns the value in units, rounded away from zero.
     #[must_use]
     pub fn units(&self) -> i128 {
-        round_away(self.nanos, UNIT) / UNIT.cast_signed()
+        round_away(self.nanos, NANOS_PER_UNIT) / NANOS_PER_UNIT.cast_signed()
     }
 
-    /// Thousandths of a unit, rounded away from zero.
+    /// Returns the value in milli-units, rounded away from zero.
     #[must_use]
     pub fn millis(&self) -> i128 {
-        let milli = UNIT / 1000;
+        let milli = NANOS_PER_UNIT / 1000;
         round_away(self.nanos, milli) / milli.cast_signed()
     }
 
-    /// The sum, written like this amount, or like the other one if this is zero.
+    /// Returns the sum, in the notation of `self`, or of `other` if `self` is zero.
     #[must_use]
     pub fn plus(&self, other: &Self) -> Self {
         self.with(self.nanos.saturating_add(other.nanos), other)
     }
 
-    /// The difference, written like this amount, or like the other one if this is zero.
+    /// Returns the difference, in the notation of `self`, or of `other` if `self` is zero.
     #[must_use]
     pub fn minus(&self, other: &Self) -> Self {
         self.with(self.nanos.saturating_sub(other.nanos), other)
     }
 
     fn with(&self, nanos: i128, other: &Self) -> Self {
-        let most = MOST.cast_signed();
+        let max = MAX_NANOS.cast_signed();
         Self {
-            nanos: nanos.clamp(-most, most),
+            nanos: nanos.clamp(-max, max),
             notation: if self.is_zero() {
                 other.notation
             } else {
                 self.notation
             },
-            text: None,
+            source: None,
         }
     }
 
-    /// The same amount, rounded away from zero to thousandths.
+    /// Rounds away from zero to milli-units.
     #[must_use]
     pub fn rounded_to_millis(self) -> Self {
-        self.rounded(UNIT / 1000)
+        self.rounded(NANOS_PER_UNIT / 1000)
     }
 
-    /// The same amount, rounded away from zero to whole units.
+    /// Rounds away from zero to whole units.
     #[must_use]
     pub fn rounded_to_units(self) -> Self {
-        self.rounded(UNIT)
+        self.rounded(NANOS_PER_UNIT)
     }
 
     fn rounded(self, step: u128) -> Self {
@@ -188,7 +188,7 @@ impl Quantity {
         Self {
             nanos,
             notation: self.notation,
-            text: None,
+            source: None,
         }
     }
 
@@ -205,7 +205,7 @@ impl Quantity {
         }
         let suffix = usize::try_from(exponent / 3 + 3)
             .ok()
-            .and_then(|place| DECIMAL.get(place));
+            .and_then(|index| DECIMAL.get(index));
         match (notation, suffix) {
             (_, Some(_)) if exponent == 0 => write!(formatter, "{number}"),
             (Notation::Exponent, _) | (_, None) => write!(formatter, "{number}e{exponent}"),
@@ -214,7 +214,7 @@ impl Quantity {
     }
 }
 
-/// The next multiple of a step, away from zero.
+/// Rounds away from zero to a multiple of `step`.
 fn round_away(number: i128, step: u128) -> i128 {
     let step = step.cast_signed();
     let rest = number % step;
@@ -226,18 +226,18 @@ fn round_away(number: i128, step: u128) -> i128 {
 
 impl fmt::Display for Quantity {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(text) = &self.text {
-            return formatter.write_str(text);
+        if let Some(source) = &self.source {
+            return formatter.write_str(source);
         }
         if self.is_zero() {
             return formatter.write_str("0");
         }
-        let unit = UNIT.cast_signed();
-        let is_whole = self.nanos % unit == 0;
+        let unit = NANOS_PER_UNIT.cast_signed();
+        let is_integer = self.nanos % unit == 0;
         let mut number = self.nanos / unit;
-        // A binary suffix is only possible for whole units, and only useful from 1024 on.
+        // A binary suffix requires an integer, and is only used from 1024 upwards.
         match self.notation {
-            Notation::Binary if is_whole && number.unsigned_abs() >= 1024 => {
+            Notation::Binary if is_integer && number.unsigned_abs() >= 1024 => {
                 let mut power = 0;
                 while number % 1024 == 0 && power + 1 < BINARY.len() {
                     number /= 1024;
@@ -271,27 +271,27 @@ impl Ord for Quantity {
     }
 }
 
-/// The parts of an amount as text.
+/// The lexical components of a quantity.
 struct Parts<'a> {
     is_negative: bool,
-    /// Digits before the point, without leading zeros; `0` if there are none.
-    whole: &'a str,
-    /// Digits behind the point.
+    /// The digits before the decimal point, without leading zeros; `0` if there are none.
+    integer: &'a str,
+    /// The digits after the decimal point.
     fraction: &'a str,
     suffix: &'a str,
 }
 
 impl<'a> Parts<'a> {
-    fn of(text: &'a str) -> Result<Self, ParseError> {
+    fn parse(source: &'a str) -> Result<Self, ParseError> {
         let is_digit = |byte: u8| byte.is_ascii_digit();
-        let (is_negative, unsigned) = match text.as_bytes().first() {
-            Some(b'-') => (true, &text[1..]),
-            Some(b'+') => (false, &text[1..]),
-            Some(_) => (false, text),
+        let (is_negative, unsigned) = match source.as_bytes().first() {
+            Some(b'-') => (true, &source[1..]),
+            Some(b'+') => (false, &source[1..]),
+            Some(_) => (false, source),
             None => return Err(ParseError::Format),
         };
         let significant = unsigned.trim_start_matches('0');
-        let (whole, rest) = split(significant, is_digit);
+        let (integer, rest) = split(significant, is_digit);
         let (fraction, suffix) = match rest.strip_prefix('.') {
             Some(rest) => split(rest, is_digit),
             None => ("", rest),
@@ -303,42 +303,42 @@ impl<'a> Parts<'a> {
         }
         Ok(Self {
             is_negative,
-            whole: if whole.is_empty() { "0" } else { whole },
+            integer: if integer.is_empty() { "0" } else { integer },
             fraction,
             suffix,
         })
     }
 }
 
-/// Splits text before the first byte that does not match. All matching bytes must be ASCII.
-fn split(text: &str, is_first: impl Fn(u8) -> bool) -> (&str, &str) {
-    let end = text.bytes().position(|byte| !is_first(byte));
-    text.split_at(end.unwrap_or(text.len()))
+/// Splits a string before the first byte that does not match. All matching bytes must be ASCII.
+fn split(source: &str, predicate: impl Fn(u8) -> bool) -> (&str, &str) {
+    let end = source.bytes().position(|byte| !predicate(byte));
+    source.split_at(end.unwrap_or(source.len()))
 }
 
-/// What a suffix means: the notation, and an exponent to the base 10 or 2.
-fn suffix(text: &str) -> Result<(Notation, i32), ParseError> {
-    if let Some(place) = DECIMAL.iter().position(|one| *one == text) {
-        let power = i32::try_from(place).map_err(|_| ParseError::Suffix)? - 3;
+/// Parses a suffix into its notation and an exponent to the base 10 or 2.
+fn suffix(source: &str) -> Result<(Notation, i32), ParseError> {
+    if let Some(index) = DECIMAL.iter().position(|known| *known == source) {
+        let power = i32::try_from(index).map_err(|_| ParseError::Suffix)? - 3;
         return Ok((Notation::Decimal, power * 3));
     }
-    if let Some(power) = BINARY.iter().position(|one| *one == text) {
+    if let Some(power) = BINARY.iter().position(|known| *known == source) {
         let power = i32::try_from(power).map_err(|_| ParseError::Suffix)?;
         return Ok((Notation::Binary, power * 10));
     }
-    let exponent = text
+    let exponent = source
         .strip_prefix(['e', 'E'])
         .and_then(|exponent| exponent.parse().ok())
         .ok_or(ParseError::Suffix)?;
     Ok((Notation::Exponent, exponent))
 }
 
-/// Reads digits. A number that is too large becomes the largest one.
+/// Parses digits, saturating on overflow.
 fn number(digits: &str) -> u128 {
     digits.parse().unwrap_or(u128::MAX)
 }
 
-/// Nanos of digits with a decimal exponent, rounded up.
+/// Converts digits with a decimal exponent to nanos, rounding up.
 fn decimal_nanos(digits: &str, exponent: i64) -> u128 {
     let exponent = exponent.saturating_add(9);
     let digits = digits.trim_start_matches('0');
@@ -346,102 +346,105 @@ fn decimal_nanos(digits: &str, exponent: i64) -> u128 {
         return 0;
     }
     match usize::try_from(exponent) {
-        Ok(zeros) if zeros > 38 => MOST,
+        Ok(zeros) if zeros > 38 => MAX_NANOS,
         Ok(zeros) => number(digits)
             .saturating_mul(number(&format!("1{}", "0".repeat(zeros))))
-            .min(MOST),
+            .min(MAX_NANOS),
         Err(_) => {
             let dropped = usize::try_from(exponent.unsigned_abs()).unwrap_or(usize::MAX);
             let kept = digits.len().saturating_sub(dropped);
             let (kept, dropped) = digits.split_at(kept);
-            let has_rest = dropped.bytes().any(|digit| digit != b'0');
+            let has_remainder = dropped.bytes().any(|digit| digit != b'0');
             let nanos = if kept.is_empty() { 0 } else { number(kept) };
-            nanos.saturating_add(u128::from(has_rest)).min(MOST)
+            nanos
+                .saturating_add(u128::from(has_remainder))
+                .min(MAX_NANOS)
         }
     }
 }
 
-/// Nanos of a number with a power of two, rounded up.
-fn binary_nanos(whole: &str, fraction: &str, exponent: i32) -> u128 {
+/// Converts a number with a binary exponent to nanos, rounding up.
+fn binary_nanos(integer: &str, fraction: &str, exponent: i32) -> u128 {
     let factor = 1_u128 << exponent.clamp(0, 60);
-    let units = number(whole).saturating_mul(factor);
-    if units > MOST_BINARY {
-        return MOST_BINARY * UNIT;
+    let units = number(integer).saturating_mul(factor);
+    if units > MAX_BINARY_UNITS {
+        return MAX_BINARY_UNITS * NANOS_PER_UNIT;
     }
-    // 36 digits are exact enough for the largest factor. They are computed in two halves, which fit into 128 bits.
-    let digit = |place: usize| {
+    // 36 digits are precise enough for the largest factor. They are processed in two halves that each fit in 128 bits.
+    let digit = |index: usize| {
         fraction
             .as_bytes()
-            .get(place)
+            .get(index)
             .map_or(0, |digit| digit - b'0')
     };
     let half = |from: usize| {
-        (from..from + 18).fold(0_u128, |sum, place| sum * 10 + u128::from(digit(place)))
+        (from..from + 18).fold(0_u128, |sum, index| sum * 10 + u128::from(digit(index)))
     };
     let first = half(0) * factor;
-    let second = (first % UNIT) * 1_000_000_000_000_000_000 + half(18) * factor;
-    let scale = UNIT * 1_000_000_000_000_000_000;
-    let has_rest =
+    let second = (first % NANOS_PER_UNIT) * 1_000_000_000_000_000_000 + half(18) * factor;
+    let scale = NANOS_PER_UNIT * 1_000_000_000_000_000_000;
+    let has_remainder =
         !second.is_multiple_of(scale) || fraction.bytes().skip(36).any(|digit| digit != b'0');
-    let nanos = first / UNIT + second / scale + u128::from(has_rest);
-    (units * UNIT + nanos).min(MOST_BINARY * UNIT)
+    let nanos = first / NANOS_PER_UNIT + second / scale + u128::from(has_remainder);
+    (units * NANOS_PER_UNIT + nanos).min(MAX_BINARY_UNITS * NANOS_PER_UNIT)
 }
 
 impl FromStr for Quantity {
     type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Self, ParseError> {
-        let parts = Parts::of(text)?;
+    fn from_str(source: &str) -> Result<Self, ParseError> {
+        let parts = Parts::parse(source)?;
         let (mut notation, exponent) = suffix(parts.suffix)?;
-        let digits = parts.whole.len() + parts.fraction.len();
-        let behind_point = i64::try_from(parts.fraction.len()).unwrap_or(i64::MAX);
-        let scale = i64::from(exponent).saturating_sub(behind_point);
-        let (nanos, is_kept) = if notation == Notation::Binary {
-            let nanos = binary_nanos(parts.whole, parts.fraction, exponent);
+        let digits = parts.integer.len() + parts.fraction.len();
+        let fraction_len = i64::try_from(parts.fraction.len()).unwrap_or(i64::MAX);
+        let scale = i64::from(exponent).saturating_sub(fraction_len);
+        let (nanos, keeps_source) = if notation == Notation::Binary {
+            let nanos = binary_nanos(parts.integer, parts.fraction, exponent);
             // How many more digits fit into the fast path of upstream's parser.
-            let room =
-                14 - i32::try_from(parts.whole.len()).unwrap_or(i32::MAX) - exponent * 3 / 10;
-            let is_kept =
-                parts.fraction.is_empty() && room >= 0 && !number(parts.whole).is_multiple_of(8);
-            if nanos < UNIT && nanos > 0 {
+            let spare_digits =
+                14 - i32::try_from(parts.integer.len()).unwrap_or(i32::MAX) - exponent * 3 / 10;
+            let keeps_source = parts.fraction.is_empty()
+                && spare_digits >= 0
+                && !number(parts.integer).is_multiple_of(8);
+            if nanos < NANOS_PER_UNIT && nanos > 0 {
                 notation = Notation::Decimal;
             }
-            (nanos, is_kept)
+            (nanos, keeps_source)
         } else {
-            let shifted = format!("{}{}", parts.whole, parts.fraction);
-            let is_kept = digits <= 18
+            let shifted = format!("{}{}", parts.integer, parts.fraction);
+            let keeps_source = digits <= 18
                 && scale >= -9
                 && scale % 3 == 0
                 && !shifted.ends_with("000")
                 && !shifted.starts_with('0');
-            (decimal_nanos(&shifted, scale), is_kept)
+            (decimal_nanos(&shifted, scale), keeps_source)
         };
         let nanos = nanos.cast_signed();
         Ok(Self {
             nanos: if parts.is_negative { -nanos } else { nanos },
             notation,
-            text: is_kept.then(|| text.into()),
+            source: keeps_source.then(|| source.into()),
         })
     }
 }
 
-/// Writes an amount in the form that clients get back. A value that is not an amount stays as it is.
-pub fn canonicalise(value: &mut Value) {
+/// Rewrites a quantity in its canonical form. Other values are left unchanged.
+pub fn canonicalize(value: &mut Value) {
     rewrite(value, |quantity| quantity);
 }
 
-/// The same for an amount in a list of resources, which is rounded to thousandths.
-pub fn canonicalise_resource(value: &mut Value) {
+/// Like [`canonicalize`], but also rounds to milli-units, as for the entries of a `ResourceList`.
+pub fn canonicalize_resource(value: &mut Value) {
     rewrite(value, Quantity::rounded_to_millis);
 }
 
 fn rewrite(value: &mut Value, change: impl FnOnce(Quantity) -> Quantity) {
-    let Ok(quantity) = Quantity::of(value) else {
+    let Ok(quantity) = Quantity::from_value(value) else {
         return;
     };
-    let text = change(quantity).to_string();
-    if value.as_str() != Some(text.as_str()) {
-        *value = text.into();
+    let source = change(quantity).to_string();
+    if value.as_str() != Some(source.as_str()) {
+        *value = source.into();
     }
 }
 
@@ -449,13 +452,13 @@ fn rewrite(value: &mut Value, change: impl FnOnce(Quantity) -> Quantity) {
 mod tests {
     use super::*;
 
-    fn read(text: &str) -> Quantity {
-        text.parse().unwrap()
+    fn parse_quantity(source: &str) -> Quantity {
+        source.parse().unwrap()
     }
 
     #[test]
-    fn amounts_are_written_as_upstream_writes_them() {
-        for (text, written) in [
+    fn quantities_are_formatted_like_upstream() {
+        for (source, expected) in [
             ("0", "0"),
             ("00", "0"),
             ("0Mi", "0"),
@@ -499,25 +502,25 @@ mod tests {
             ("1.0000000001", "1000000001n"),
             ("12345678901234567890", "12345678901234567890"),
         ] {
-            assert_eq!(read(text).to_string(), written, "{text}");
+            assert_eq!(parse_quantity(source).to_string(), expected, "{source}");
         }
     }
 
     #[test]
-    fn a_written_amount_is_read_back_unchanged() {
-        for text in [
+    fn formatted_quantities_round_trip() {
+        for source in [
             "0.5", "1.5Gi", "0.1Gi", "1e4", "8Ei", "100000", "0.1n", "1.500",
         ] {
-            let once = read(text);
-            let twice = read(&once.to_string());
-            assert_eq!(once, twice, "{text}");
-            assert_eq!(once.to_string(), twice.to_string(), "{text}");
+            let once = parse_quantity(source);
+            let twice = parse_quantity(&once.to_string());
+            assert_eq!(once, twice, "{source}");
+            assert_eq!(once.to_string(), twice.to_string(), "{source}");
         }
     }
 
     #[test]
-    fn invalid_amounts_are_refused_with_the_error_text_of_upstream() {
-        for (text, error) in [
+    fn invalid_quantities_are_rejected_with_upstream_errors() {
+        for (source, error) in [
             ("", ParseError::Format),
             ("1 Gi", ParseError::Format),
             ("1.2.3", ParseError::Format),
@@ -528,70 +531,88 @@ mod tests {
             ("1K", ParseError::Suffix),
             ("1e", ParseError::Suffix),
         ] {
-            assert_eq!(text.parse::<Quantity>().unwrap_err(), error, "{text}");
+            assert_eq!(source.parse::<Quantity>().unwrap_err(), error, "{source}");
         }
         assert!(ParseError::Format.to_string().ends_with("[-+]?[0-9]*)$'"));
     }
 
     #[test]
-    fn amounts_are_compared_by_value_and_not_by_text() {
-        assert_eq!(read("1"), read("1000m"));
-        assert!(read("1Gi") > read("1G"));
-        assert!(read("-1") < read("0"));
-        assert!(read("1n") > read("0"));
-        assert!(read("999e100") > read("1Ei"));
+    fn quantities_are_compared_by_value() {
+        assert_eq!(parse_quantity("1"), parse_quantity("1000m"));
+        assert!(parse_quantity("1Gi") > parse_quantity("1G"));
+        assert!(parse_quantity("-1") < parse_quantity("0"));
+        assert!(parse_quantity("1n") > parse_quantity("0"));
+        assert!(parse_quantity("999e100") > parse_quantity("1Ei"));
     }
 
     #[test]
     fn sums_keep_the_notation() {
-        assert_eq!(read("512Mi").plus(&read("512Mi")).to_string(), "1Gi");
-        assert_eq!(read("500m").plus(&read("0.5")).to_string(), "1");
-        assert_eq!(Quantity::ZERO.plus(&read("2Gi")).to_string(), "2Gi");
-        assert_eq!(read("1").minus(&read("250m")).to_string(), "750m");
+        assert_eq!(
+            parse_quantity("512Mi")
+                .plus(&parse_quantity("512Mi"))
+                .to_string(),
+            "1Gi"
+        );
+        assert_eq!(
+            parse_quantity("500m")
+                .plus(&parse_quantity("0.5"))
+                .to_string(),
+            "1"
+        );
+        assert_eq!(
+            Quantity::ZERO.plus(&parse_quantity("2Gi")).to_string(),
+            "2Gi"
+        );
+        assert_eq!(
+            parse_quantity("1")
+                .minus(&parse_quantity("250m"))
+                .to_string(),
+            "750m"
+        );
     }
 
     #[test]
-    fn resource_amounts_are_rounded_up_to_thousandths() {
+    fn resource_quantities_are_rounded_up_to_millis() {
         let mut value = Value::from("0.0001");
-        canonicalise_resource(&mut value);
+        canonicalize_resource(&mut value);
         assert_eq!(value, "1m");
         let mut value = Value::from(1.5);
-        canonicalise_resource(&mut value);
+        canonicalize_resource(&mut value);
         assert_eq!(value, "1500m");
         let mut value = Value::from("nonsense");
-        canonicalise_resource(&mut value);
+        canonicalize_resource(&mut value);
         assert_eq!(value, "nonsense");
     }
 
     #[test]
     fn whole_units_are_rounded_away_from_zero() {
-        assert_eq!(read("1500m").units(), 2);
-        assert_eq!(read("-1500m").units(), -2);
-        assert_eq!(read("1500m").millis(), 1500);
+        assert_eq!(parse_quantity("1500m").units(), 2);
+        assert_eq!(parse_quantity("-1500m").units(), -2);
+        assert_eq!(parse_quantity("1500m").millis(), 1500);
     }
 
     #[test]
-    fn random_text_never_causes_a_panic() {
+    fn random_input_never_panics() {
         let bytes = "0123456789.+-eEinumkKMGTP é";
         let mut seed = 7_u64;
         for _ in 0..20_000 {
-            let mut text = String::new();
+            let mut source = String::new();
             for _ in 0..(seed >> 60) + 1 {
                 seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                let place = usize::try_from(seed >> 33).unwrap() % bytes.chars().count();
-                text.extend(bytes.chars().nth(place));
+                let index = usize::try_from(seed >> 33).unwrap() % bytes.chars().count();
+                source.extend(bytes.chars().nth(index));
             }
-            if let Ok(quantity) = text.parse::<Quantity>() {
+            if let Ok(quantity) = source.parse::<Quantity>() {
                 let _ = quantity.to_string();
             }
         }
-        for text in [
+        for source in [
             &"9".repeat(500),
             &format!("1.{}Gi", "7".repeat(200)),
             "1e99999999999",
             "1e-2147483648",
         ] {
-            if let Ok(quantity) = text.parse::<Quantity>() {
+            if let Ok(quantity) = source.parse::<Quantity>() {
                 let _ = quantity.to_string();
             }
         }

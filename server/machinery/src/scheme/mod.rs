@@ -1,6 +1,6 @@
-//! TODO
+//! The registry of API resources, with their schemas and defaults.
 
-pub mod conversion;
+pub mod api_resource;
+pub mod crd_info;
 pub mod defaulting;
-pub mod kind;
 pub mod schema;

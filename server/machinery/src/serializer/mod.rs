@@ -1,4 +1,4 @@
-//! TODO
+//! Decoding of request bodies and encoding of responses.
 
 pub mod decode;
 pub mod encode;

@@ -1,24 +1,24 @@
-//! Rules for nodes, quotas, ranges of limits, and classes of priorities that are code.
+//! Checks for Nodes, ResourceQuotas, LimitRanges and PriorityClasses.
 
 use std::collections::{BTreeSet, HashSet};
 
+use super::error_list::{ErrorList, IMMUTABLE};
+use super::field::Field;
 use super::names;
-use super::place::Place;
-use super::report::{IMMUTABLE, Report};
-use super::resources::{self, Owner};
+use super::resources::{self, Context};
 use crate::json::json;
 use crate::resource::quantity::Quantity;
 
-/// The highest priority that a user may give.
-const PRIORITY: i64 = 1_000_000_000;
+/// The highest user-definable priority.
+const MAX_USER_PRIORITY: i64 = 1_000_000_000;
 
-/// Classes that come with the system, with their priorities.
+/// The system priority classes and their values.
 const SYSTEM_CLASSES: [(&str, i64); 2] = [
     ("system-cluster-critical", 2_000_000_000),
     ("system-node-critical", 2_000_001_000),
 ];
 
-/// The scopes of a quota: the pods and claims that it may be limited to.
+/// The supported quota scopes.
 const SCOPES: [&str; 7] = [
     "BestEffort",
     "CrossNamespacePodAffinity",
@@ -29,137 +29,138 @@ const SCOPES: [&str; 7] = [
     "VolumeAttributesClass",
 ];
 
-/// The most resources in one list of a range of limits: each container of each pod may get all of them.
-const MOST_RESOURCES: usize = 1000;
+/// The maximum number of resources in one list of a LimitRange. Each may be applied to every container of every pod.
+const MAX_RESOURCES: usize = 1000;
 
-/// Upstream's error for a scope that does not fit what is counted.
-const UNFIT_SCOPE: &str = "unsupported scope applied to resource";
+/// Upstream's message for a scope that is incompatible with a tracked resource.
+const UNSUPPORTED_SCOPE_MSG: &str = "unsupported scope applied to resource";
 
-/// Checks changes of a node: some of its fields can only be set once.
-pub(super) fn check_node(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks a node update. Some fields can be set only once.
+pub(super) fn check_node(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let Some(old) = old else { return };
-    let mut known = HashSet::new();
+    let mut seen = HashSet::new();
     for address in new.at("status.addresses").items() {
-        if !known.insert((address.at("type").text(), address.at("address").text())) {
-            report.duplicate(&address);
+        if !seen.insert((address.at("type").as_str(), address.at("address").as_str())) {
+            errs.duplicate(&address);
         }
     }
-    for (field, shown) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
+    for (field, displayed) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
         let (now, before) = (new.at("spec").at(field), old.at("spec").at(field));
         if !before.is_empty() {
-            let detail = format!("node updates may not change {shown} except from \"\" to valid");
-            report.forbid_change(&now, &before, &detail);
+            let detail =
+                format!("node updates may not change {displayed} except from \"\" to valid");
+            errs.forbid_change(&now, &before, &detail);
         }
     }
 }
 
-/// Checks what a node has and offers.
-pub(super) fn check_node_amounts(amounts: &Place<'_>, report: &mut Report) {
-    for (name, amount) in amounts.entries() {
-        let place = amount.called(format!("{}.{name}", amounts.path));
-        resources::check_amount(&place, name, report);
+/// Checks a node's capacity or allocatable resources.
+pub(super) fn check_node_resources(quantities: &Field<'_>, errs: &mut ErrorList) {
+    for (name, quantity) in quantities.entries() {
+        let field = quantity.with_path(format!("{}.{name}", quantities.path));
+        resources::check_quantity(&field, name, errs);
     }
 }
 
-/// The scopes of a quota stay, in any order.
-pub(super) fn check_scope_change(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    let place = new.at("spec.scopes");
-    let before = old.map_or_else(|| place.clone(), |old| old.at("spec.scopes"));
-    let [now, before] = [&place, &before].map(|list| BTreeSet::from_iter(list.texts()));
+/// Checks that the scopes of a quota are unchanged, ignoring order.
+pub(super) fn check_scope_update(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let field = new.at("spec.scopes");
+    let before = old.map_or_else(|| field.clone(), |old| old.at("spec.scopes"));
+    let [now, before] = [&field, &before].map(|list| BTreeSet::from_iter(list.strings()));
     if now != before {
-        report.invalid(&place, IMMUTABLE);
+        errs.invalid(&field, IMMUTABLE);
     }
 }
 
-/// Checks that the scopes of a quota are known, and that they fit each other and what the quota counts.
-pub(super) fn check_scopes(spec: &Place<'_>, report: &mut Report) {
+/// Checks that the scopes of a quota are supported, and compatible with each other and with its resources.
+pub(super) fn check_scopes(spec: &Field<'_>, errs: &mut ErrorList) {
     let scopes = spec.at("scopes");
-    let names = scopes.texts();
-    let unfit = unfit_scopes(spec);
-    let mut said = Vec::new();
+    let names = scopes.strings();
+    let incompatible = incompatible_scopes(spec);
+    let mut reported = Vec::new();
     for scope in &names {
         let detail = if !SCOPES.contains(scope) {
             "unsupported scope"
-        } else if unfit.contains(scope) {
-            UNFIT_SCOPE
+        } else if incompatible.contains(scope) {
+            UNSUPPORTED_SCOPE_MSG
         } else {
             continue;
         };
-        // Each error has the whole list in it, so it is made once.
-        if !said.contains(&detail) {
-            said.push(detail);
-            report.invalid(&scopes, detail);
+        // Each error contains the whole list, so report it only once.
+        if !reported.contains(&detail) {
+            reported.push(detail);
+            errs.invalid(&scopes, detail);
         }
     }
     if has_conflict(&names) {
-        report.invalid(&scopes, "conflicting scopes");
+        errs.invalid(&scopes, "conflicting scopes");
     }
 }
 
-/// The same for scopes that a selector names, with their operators and values.
-pub(super) fn check_selected_scopes(spec: &Place<'_>, report: &mut Report) {
+/// Like [`check_scopes`] for `scopeSelector`, including operators and values.
+pub(super) fn check_selected_scopes(spec: &Field<'_>, errs: &mut ErrorList) {
     let selector = spec.at("scopeSelector");
     let expressions = selector.at("matchExpressions");
-    let unfit = unfit_scopes(spec);
-    let mut is_any_unfit = false;
+    let incompatible = incompatible_scopes(spec);
+    let mut has_incompatible = false;
     let mut names = Vec::new();
     for expression in expressions.items() {
         let field = |name: &str| {
-            // Upstream does not say which expression it is.
-            let place = expression.at(name);
-            place.called(format!("{}.{name}", expressions.path))
+            // Upstream omits the index of the expression.
+            let value = expression.at(name);
+            value.with_path(format!("{}.{name}", expressions.path))
         };
         let (scope, operator, values) = (field("scopeName"), field("operator"), field("values"));
-        if !SCOPES.contains(&scope.text()) {
-            report.invalid_text(&scope, "unsupported scope");
+        if !SCOPES.contains(&scope.as_str()) {
+            errs.invalid_str(&scope, "unsupported scope");
         }
-        // One such error is enough: it has the whole selector in it.
-        if !is_any_unfit && unfit.contains(&scope.text()) {
-            is_any_unfit = true;
-            report.invalid_value(&expressions, selector.value.clone(), UNFIT_SCOPE);
+        // Report this only once, because the error contains the whole selector.
+        if !has_incompatible && incompatible.contains(&scope.as_str()) {
+            has_incompatible = true;
+            errs.invalid_value(&expressions, selector.value.clone(), UNSUPPORTED_SCOPE_MSG);
         }
-        let has_values = ["PriorityClass", "VolumeAttributesClass"].contains(&scope.text());
-        if SCOPES.contains(&scope.text()) && !has_values && operator.text() != "Exists" {
-            report.invalid_text(
+        let has_values = ["PriorityClass", "VolumeAttributesClass"].contains(&scope.as_str());
+        if SCOPES.contains(&scope.as_str()) && !has_values && operator.as_str() != "Exists" {
+            errs.invalid_str(
                 &operator,
                 "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, \
                  ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, \
                  ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity",
             );
         }
-        match operator.text() {
-            "In" | "NotIn" if values.is_empty() => report.required(
+        match operator.as_str() {
+            "In" | "NotIn" if values.is_empty() => errs.required(
                 &values,
                 "must be at least one value when `operator` is 'In' or 'NotIn' for scope selector",
             ),
-            "Exists" | "DoesNotExist" if !values.is_empty() => report.invalid(
+            "Exists" | "DoesNotExist" if !values.is_empty() => errs.invalid(
                 &values,
                 "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector",
             ),
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            _ => report.invalid_text(&operator, "not a valid selector operator"),
+            _ => errs.invalid_str(&operator, "not a valid selector operator"),
         }
-        names.push(scope.text());
+        names.push(scope.as_str());
     }
     if has_conflict(&names) {
-        let scopes = spec.at("scopes").called(expressions.path);
-        report.invalid(&scopes, "conflicting scopes");
+        let scopes = spec.at("scopes").with_path(expressions.path);
+        errs.invalid(&scopes, "conflicting scopes");
     }
 }
 
-/// The scopes that do not fit something that a quota counts.
-fn unfit_scopes(spec: &Place<'_>) -> Vec<&'static str> {
+/// Returns the scopes that are incompatible with at least one resource of a quota.
+fn incompatible_scopes(spec: &Field<'_>) -> Vec<&'static str> {
     let hard = spec.at("hard");
     let mut scopes = SCOPES.to_vec();
     scopes.retain(|scope| {
         let mut counted = hard.entries();
-        counted.any(|(resource, _)| !does_scope_fit(scope, resource))
+        counted.any(|(resource, _)| !is_scope_valid_for(scope, resource))
     });
     scopes
 }
 
-/// Whether a quota with a scope may count a resource. Resources that upstream does not know fit all scopes.
-fn does_scope_fit(scope: &str, resource: &str) -> bool {
+/// Returns whether a quota with `scope` may track `resource`. Non-standard resources are valid in all scopes.
+fn is_scope_valid_for(scope: &str, resource: &str) -> bool {
     let compute = [
         "cpu",
         "limits.cpu",
@@ -169,7 +170,7 @@ fn does_scope_fit(scope: &str, resource: &str) -> bool {
         "requests.memory",
     ];
     match scope {
-        _ if !resources::is_of_quotas(resource) => true,
+        _ if !resources::is_standard_quota_resource(resource) => true,
         "Terminating"
         | "NotTerminating"
         | "NotBestEffort"
@@ -188,30 +189,30 @@ fn has_conflict(scopes: &[&str]) -> bool {
     (has("BestEffort") && has("NotBestEffort")) || (has("Terminating") && has("NotTerminating"))
 }
 
-/// Checks a range of limits.
-pub(super) fn check_limits(limits: &Place<'_>, report: &mut Report) {
-    let mut known = HashSet::new();
+/// Checks the items of a LimitRange.
+pub(super) fn check_limits(limits: &Field<'_>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
     for limit in limits.items() {
         let kind = limit.at("type");
-        let errors = names::qualified(kind.text());
+        let errors = names::qualified(kind.as_str());
         let standard = ["Container", "PersistentVolumeClaim", "Pod"];
         if !errors.is_empty() {
-            report.invalid_each(&kind, errors);
-        } else if !kind.text().contains('/') && !standard.contains(&kind.text()) {
-            report.invalid(&kind, "must be a standard limit type or fully qualified");
+            errs.invalid_each(&kind, errors);
+        } else if !kind.as_str().contains('/') && !standard.contains(&kind.as_str()) {
+            errs.invalid(&kind, "must be a standard limit type or fully qualified");
         }
-        if !known.insert(kind.text()) {
-            report.duplicate_value(&kind, json!(kind.text()), "");
+        if !seen.insert(kind.as_str()) {
+            errs.duplicate_value(&kind, json!(kind.as_str()), "");
         }
-        check_limit(&limit, report);
+        check_limit(&limit, errs);
     }
 }
 
-fn check_limit(limit: &Place<'_>, report: &mut Report) {
-    let kind = limit.at("type").text();
-    let owner = match kind {
-        "Pod" | "Container" => Owner::Container,
-        _ => Owner::Any,
+fn check_limit(limit: &Field<'_>, errs: &mut ErrorList) {
+    let kind = limit.at("type").as_str();
+    let context = match kind {
+        "Pod" | "Container" => Context::Container,
+        _ => Context::Any,
     };
     let mut keys = BTreeSet::new();
     for field in [
@@ -221,42 +222,42 @@ fn check_limit(limit: &Place<'_>, report: &mut Report) {
         "defaultRequest",
         "maxLimitRequestRatio",
     ] {
-        let amounts = limit.at(field);
+        let quantities = limit.at(field);
         if kind == "Pod" && field.starts_with("default") {
-            if !amounts.is_empty() {
-                report.forbidden(&amounts, "may not be specified when `type` is 'Pod'");
+            if !quantities.is_empty() {
+                errs.forbidden(&quantities, "may not be specified when `type` is 'Pod'");
             }
             continue;
         }
-        if amounts.len() > MOST_RESOURCES {
-            report.too_many(&amounts, MOST_RESOURCES);
+        if quantities.len() > MAX_RESOURCES {
+            errs.too_many(&quantities, MAX_RESOURCES);
             continue;
         }
-        for (name, place) in amounts.entries() {
-            resources::check_name(&place, name, owner, report);
+        for (name, quantity) in quantities.entries() {
+            resources::check_name(&quantity, name, context, errs);
             keys.insert(name);
         }
     }
     if kind == "PersistentVolumeClaim"
         && !["max", "min"]
             .iter()
-            .any(|field| limit.at(field).key("storage").is_there())
+            .any(|field| limit.at(field).key("storage").is_set())
     {
         let detail =
             "either minimum or maximum storage value is required, but neither was provided";
-        report.required(&limit.at("limits"), detail);
+        errs.required(&limit.at("limits"), detail);
     }
     for key in keys {
-        check_order(limit, key, report);
+        check_order(limit, key, errs);
     }
 }
 
-/// Checks the order of the amounts of one resource: minimum, default, maximum.
-fn check_order(limit: &Place<'_>, key: &str, report: &mut Report) {
-    let place = |field: &str| limit.at(field).key(key);
-    let amount = |field: &str| Quantity::of(place(field).value).ok();
-    // Each pair, and which of the two is wrong if they are in the wrong order.
-    for (low, high, named) in [
+/// Checks that min <= default request <= default <= max for one resource.
+fn check_order(limit: &Field<'_>, key: &str, errs: &mut ErrorList) {
+    let entry = |field: &str| limit.at(field).key(key);
+    let quantity = |field: &str| Quantity::from_value(entry(field).value).ok();
+    // Each pair, and the field that the error is reported on.
+    for (low, high, reported) in [
         ("min", "max", "min"),
         ("min", "defaultRequest", "defaultRequest"),
         ("defaultRequest", "max", "defaultRequest"),
@@ -264,58 +265,64 @@ fn check_order(limit: &Place<'_>, key: &str, report: &mut Report) {
         ("min", "default", "default"),
         ("default", "max", "default"),
     ] {
-        if let (Some(least), Some(most)) = (amount(low), amount(high))
-            && least > most
+        if let (Some(min), Some(max)) = (quantity(low), quantity(high))
+            && min > max
         {
-            let words = |field: &str| match field {
+            let label = |field: &str| match field {
                 "defaultRequest" => "default request value".to_owned(),
                 "default" if low == "defaultRequest" => "default limit value".to_owned(),
                 _ => format!("{field} value"),
             };
-            let (least, most) = (place(low).shown(), place(high).shown());
-            let (low, high) = (words(low), words(high));
-            let detail = format!("{low} {least} is greater than {high} {most}");
-            report.invalid(&place(named), detail);
+            let (min, max) = (
+                entry(low).to_display_string(),
+                entry(high).to_display_string(),
+            );
+            let (low, high) = (label(low), label(high));
+            let detail = format!("{low} {min} is greater than {high} {max}");
+            errs.invalid(&entry(reported), detail);
         }
     }
-    let ratio = place("maxLimitRequestRatio");
-    let Ok(most) = Quantity::of(ratio.value) else {
+    let ratio = entry("maxLimitRequestRatio");
+    let Ok(max) = Quantity::from_value(ratio.value) else {
         return;
     };
-    let shown = ratio.shown();
-    if most < Quantity::count(1) {
-        report.invalid(&ratio, format!("ratio {shown} is less than 1"));
+    let displayed = ratio.to_display_string();
+    if max < Quantity::from_units(1) {
+        errs.invalid(&ratio, format!("ratio {displayed} is less than 1"));
     }
-    if let (Some(low), Some(high)) = (amount("min"), amount("max"))
+    if let (Some(low), Some(high)) = (quantity("min"), quantity("max"))
         && low > Quantity::ZERO
-        && most.to_float() > high.to_float() / low.to_float()
+        && max.to_float() > high.to_float() / low.to_float()
     {
-        let whole = high.to_float() / low.to_float();
-        let detail = format!("ratio {shown} is greater than max/min = {whole:.6}");
-        report.invalid(&ratio, detail);
+        let max_ratio = high.to_float() / low.to_float();
+        let detail = format!("ratio {displayed} is greater than max/min = {max_ratio:.6}");
+        errs.invalid(&ratio, detail);
     }
 }
 
-/// The priorities of new classes are below those of the system.
-pub(super) fn check_priority_class(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks that user-defined priorities are below the system ones, and that the `system-` prefix is not misused.
+pub(super) fn check_priority_class(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let (name, value) = (new.at("metadata.name"), new.at("value"));
-    let number = value.number().unwrap_or_default();
-    if !name.text().starts_with("system-") {
-        if number > PRIORITY {
-            let detail = format!("maximum allowed value of a user defined priority is {PRIORITY}");
-            report.forbidden(&value, detail);
+    let number = value.as_i64().unwrap_or_default();
+    if !name.as_str().starts_with("system-") {
+        if number > MAX_USER_PRIORITY {
+            let detail =
+                format!("maximum allowed value of a user defined priority is {MAX_USER_PRIORITY}");
+            errs.forbidden(&value, detail);
         }
         return;
     }
-    let mut known = SYSTEM_CLASSES.iter();
-    let why = match known.find(|(known, _)| *known == name.text()) {
-        Some((_, wanted)) if *wanted == number => return,
-        Some((known, wanted)) => format!("value of {known} PriorityClass must be {wanted}"),
-        None => format!("{} is not a known system priority class", name.text()),
+    let mut system_class = SYSTEM_CLASSES.iter();
+    let reason = match system_class.find(|(system_class, _)| *system_class == name.as_str()) {
+        Some((_, expected)) if *expected == number => return,
+        Some((system_class, expected)) => {
+            format!("value of {system_class} PriorityClass must be {expected}")
+        }
+        None => format!("{} is not a known system priority class", name.as_str()),
     };
     if old.is_none() {
         let detail =
             "priority class names with 'system-' prefix are reserved for system use only. error:";
-        report.forbidden(&name, format!("{detail} {why}"));
+        errs.forbidden(&name, format!("{detail} {reason}"));
     }
 }

@@ -1,111 +1,116 @@
-//! Rules for ConfigMaps and Secrets.
+//! Checks for ConfigMaps, Secrets and ClusterTrustBundles.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
+use super::error_list::ErrorList;
+use super::field::Field;
 use super::names;
-use super::place::Place;
-use super::report::Report;
 use crate::json::{Value, json};
 
-/// The most bytes that one object may hold.
-const MOST: usize = 1024 * 1024;
+/// The maximum total size of the data in one object.
+const MAX_DATA_BYTES: usize = 1024 * 1024;
 
-/// Upstream's error for a change of something that is marked as immutable.
-const SEALED: &str = "field is immutable when `immutable` is set";
+/// Upstream's message for an update to an object that has `immutable` set.
+const IMMUTABLE_MSG: &str = "field is immutable when `immutable` is set";
 
-/// What errors show instead of a secret.
-const HIDDEN: &str = "<secret contents redacted>";
+/// Replaces secret data in errors.
+const REDACTED: &str = "<secret contents redacted>";
 
-/// Rules for ConfigMaps.
-pub(super) fn check_config_map(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    check_sealed(new, old, &["data", "binaryData"], report);
-    let (texts, bytes) = (new.at("data"), new.at("binaryData"));
+/// Checks a ConfigMap.
+pub(super) fn check_config_map(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    check_immutable_flag(new, old, &["data", "binaryData"], errs);
+    let (data, bytes) = (new.at("data"), new.at("binaryData"));
     let mut size = 0;
-    for (key, value) in texts.entries() {
-        check_key(&value, key, report);
-        if bytes.key(key).is_there() {
-            report.invalid_value(&value, json!(key), "duplicate of key present in binaryData");
+    for (key, value) in data.entries() {
+        check_key(&value, key, errs);
+        if bytes.key(key).is_set() {
+            errs.invalid_value(&value, json!(key), "duplicate of key present in binaryData");
         }
         size += value.len();
     }
     for (key, value) in bytes.entries() {
-        check_key(&value, key, report);
+        check_key(&value, key, errs);
         size += decoded(&value).map_or(0, |bytes| bytes.len());
     }
-    if size > MOST {
-        // Upstream's errors about the whole object have this name.
-        report.too_long(&new.called("[]"), MOST);
+    if size > MAX_DATA_BYTES {
+        // Upstream uses this path for errors about the whole object.
+        errs.too_long(&new.with_path("[]"), MAX_DATA_BYTES);
     }
 }
 
-fn check_key(place: &Place<'_>, key: &str, report: &mut Report) {
+fn check_key(field: &Field<'_>, key: &str, errs: &mut ErrorList) {
     for detail in names::config_key(key) {
-        report.invalid_value(place, json!(key), detail);
+        errs.invalid_value(field, json!(key), detail);
     }
 }
 
-fn decoded(place: &Place<'_>) -> Option<Vec<u8>> {
-    STANDARD.decode(place.text()).ok()
+fn decoded(field: &Field<'_>) -> Option<Vec<u8>> {
+    STANDARD.decode(field.as_str()).ok()
 }
 
-fn check_sealed(new: &Place<'_>, old: Option<&Place<'_>>, fields: &[&str], report: &mut Report) {
+fn check_immutable_flag(
+    new: &Field<'_>,
+    old: Option<&Field<'_>>,
+    fields: &[&str],
+    errs: &mut ErrorList,
+) {
     let Some(old) = old.filter(|old| old.at("immutable").is_true()) else {
         return;
     };
     if !new.at("immutable").is_true() {
-        report.forbidden(&new.at("immutable"), SEALED);
+        errs.forbidden(&new.at("immutable"), IMMUTABLE_MSG);
     }
     for field in fields {
-        report.forbid_change(&new.at(field), &old.at(field), SEALED);
+        errs.forbid_change(&new.at(field), &old.at(field), IMMUTABLE_MSG);
     }
 }
 
-/// Rules for Secrets.
-pub(super) fn check_secret(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks a Secret.
+pub(super) fn check_secret(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     if let Some(old) = old {
-        report.check_unchanged(&new.at("type"), &old.at("type"));
+        errs.check_immutable(&new.at("type"), &old.at("type"));
     }
-    check_sealed(new, old, &["data"], report);
+    check_immutable_flag(new, old, &["data"], errs);
     let data = new.at("data");
     let mut size = 0;
     for (key, value) in data.entries() {
-        check_key(&value, key, report);
+        check_key(&value, key, errs);
         match decoded(&value) {
             Some(bytes) => size += bytes.len(),
-            None => report.invalid_value(&value, json!(HIDDEN), "illegal base64 data"),
+            None => errs.invalid_value(&value, json!(REDACTED), "illegal base64 data"),
         }
     }
-    if size > MOST {
-        report.too_long(&data, MOST);
+    if size > MAX_DATA_BYTES {
+        errs.too_long(&data, MAX_DATA_BYTES);
     }
-    check_type(new, report);
+    check_type(new, errs);
 }
 
-/// Some types of secrets need some keys.
-fn check_type(secret: &Place<'_>, report: &mut Report) {
+/// Checks the keys that well-known secret types require.
+fn check_type(secret: &Field<'_>, errs: &mut ErrorList) {
     let data = secret.at("data");
-    match secret.at("type").text() {
+    match secret.at("type").as_str() {
         "kubernetes.io/service-account-token" => {
             let account = secret
                 .at("metadata.annotations")
                 .key("kubernetes.io/service-account.name");
-            report.check_there(&account);
+            errs.check_required(&account);
         }
-        "kubernetes.io/dockercfg" => check_document(&data.key(".dockercfg"), report),
-        "kubernetes.io/dockerconfigjson" => check_document(&data.key(".dockerconfigjson"), report),
+        "kubernetes.io/dockercfg" => check_json_object(&data.key(".dockercfg"), errs),
+        "kubernetes.io/dockerconfigjson" => check_json_object(&data.key(".dockerconfigjson"), errs),
         "kubernetes.io/basic-auth" => {
             let (name, password) = (data.key("username"), data.key("password"));
-            if !name.is_there() && !password.is_there() {
-                report.required(&name, "");
-                report.required(&password, "");
+            if !name.is_set() && !password.is_set() {
+                errs.required(&name, "");
+                errs.required(&password, "");
             }
         }
-        "kubernetes.io/ssh-auth" => report.check_there(&data.key("ssh-privatekey")),
+        "kubernetes.io/ssh-auth" => errs.check_required(&data.key("ssh-privatekey")),
         "kubernetes.io/tls" => {
             for key in ["tls.crt", "tls.key"] {
-                if !data.key(key).is_there() {
-                    report.required(&data.key(key), "");
+                if !data.key(key).is_set() {
+                    errs.required(&data.key(key), "");
                 }
             }
         }
@@ -113,40 +118,44 @@ fn check_type(secret: &Place<'_>, report: &mut Report) {
     }
 }
 
-/// Checks that the bytes of a key are a JSON object. The errors are similar to those of Go.
-fn check_document(place: &Place<'_>, report: &mut Report) {
-    if !place.is_there() {
-        return report.required(place, "");
+/// Checks that a value decodes to a JSON object. The messages approximate Go's.
+fn check_json_object(field: &Field<'_>, errs: &mut ErrorList) {
+    if !field.is_set() {
+        return errs.required(field, "");
     }
-    let kind = match serde_json::from_slice(&decoded(place).unwrap_or_default()) {
+    let kind = match serde_json::from_slice(&decoded(field).unwrap_or_default()) {
         Ok(Value::Object(_) | Value::Null) => return,
         Ok(Value::Array(_)) => "array",
         Ok(Value::String(_)) => "string",
         Ok(Value::Number(_)) => "number",
         Ok(Value::Bool(_)) => "bool",
         Err(error) if error.is_eof() => {
-            return report.invalid_value(place, json!(HIDDEN), "unexpected end of JSON input");
+            return errs.invalid_value(field, json!(REDACTED), "unexpected end of JSON input");
         }
         Err(_) => {
-            return report.invalid_value(place, json!(HIDDEN), "invalid character in JSON input");
+            return errs.invalid_value(field, json!(REDACTED), "invalid character in JSON input");
         }
     };
     let detail =
         format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}");
-    report.invalid_value(place, json!(HIDDEN), detail);
+    errs.invalid_value(field, json!(REDACTED), detail);
 }
 
-/// The name of a ClusterTrustBundle begins with its signer, so that nobody can publish a bundle under another signer's name.
-pub(super) fn check_trust_bundle_name(new: &Place<'_>, _: Option<&Place<'_>>, report: &mut Report) {
-    let (name, signer) = (new.at("metadata.name"), new.at("spec.signerName").text());
+/// Checks that a ClusterTrustBundle's name is prefixed with its signer, so that one signer cannot impersonate another.
+pub(super) fn check_trust_bundle_name(
+    new: &Field<'_>,
+    _: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
+    let (name, signer) = (new.at("metadata.name"), new.at("spec.signerName").as_str());
     let prefix = format!("{}:", signer.replace('/', ":"));
-    if signer.is_empty() && name.text().contains(':') {
-        report.invalid(
+    if signer.is_empty() && name.as_str().contains(':') {
+        errs.invalid(
             &name,
             "ClusterTrustBundle without signer name must not have \":\" in its name",
         );
-    } else if !signer.is_empty() && !name.text().starts_with(&prefix) {
-        report.invalid(
+    } else if !signer.is_empty() && !name.as_str().starts_with(&prefix) {
+        errs.invalid(
             &name,
             format!(
                 "ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"

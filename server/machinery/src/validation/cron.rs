@@ -1,6 +1,6 @@
-//! Checks schedules of CronJobs. The errors are those of the library that upstream reads schedules with.
+//! Validates CronJob schedules, with the error messages of upstream's cron library.
 
-/// The least and the greatest number of each field, and the names of its numbers, from the least on.
+/// The minimum and maximum of each field, and the names of its values starting at the minimum.
 const FIELDS: [(u32, u32, &[&str]); 5] = [
     (0, 59, &[]),
     (0, 23, &[]),
@@ -15,8 +15,8 @@ const FIELDS: [(u32, u32, &[&str]); 5] = [
     (0, 6, &["sun", "mon", "tue", "wed", "thu", "fri", "sat"]),
 ];
 
-/// Words for whole schedules.
-const WORDS: [&str; 7] = [
+/// The predefined schedules.
+const DESCRIPTORS: [&str; 7] = [
     "@yearly",
     "@annually",
     "@monthly",
@@ -26,16 +26,16 @@ const WORDS: [&str; 7] = [
     "@hourly",
 ];
 
-/// Whether a schedule begins with its own time zone.
+/// Returns whether a schedule has a time zone prefix.
 pub(super) fn has_zone(schedule: &str) -> bool {
     schedule.starts_with("TZ=") || schedule.starts_with("CRON_TZ=")
 }
 
-/// Reads a schedule.
+/// Validates a schedule.
 ///
 /// # Errors
 ///
-/// What is wrong with the schedule.
+/// Returns a message if the schedule is invalid.
 pub(super) fn check(schedule: &str) -> Result<(), String> {
     if schedule.is_empty() {
         return Err("empty spec string".to_owned());
@@ -51,7 +51,7 @@ pub(super) fn check(schedule: &str) -> Result<(), String> {
             .ok_or_else(|| format!("failed to parse duration {schedule}"));
     }
     if schedule.starts_with('@') {
-        let is_known = WORDS.contains(&schedule);
+        let is_known = DESCRIPTORS.contains(&schedule);
         return is_known
             .then_some(())
             .ok_or_else(|| format!("unrecognized descriptor: {schedule}"));
@@ -64,15 +64,15 @@ pub(super) fn check(schedule: &str) -> Result<(), String> {
             fields.join(" ")
         ));
     }
-    for (field, (least, most, names)) in fields.iter().zip(FIELDS) {
+    for (field, (min, max, names)) in fields.iter().zip(FIELDS) {
         for range in field.split(',').filter(|range| !range.is_empty()) {
-            check_range(range, least, most, names)?;
+            check_range(range, min, max, names)?;
         }
     }
     Ok(())
 }
 
-fn check_range(range: &str, least: u32, most: u32, names: &[&str]) -> Result<(), String> {
+fn check_range(range: &str, min: u32, max: u32, names: &[&str]) -> Result<(), String> {
     let (span, step) = match range.split_once('/') {
         Some((_, step)) if step.contains('/') => return Err(format!("too many slashes: {range}")),
         Some((span, step)) => (span, Some(step)),
@@ -83,30 +83,30 @@ fn check_range(range: &str, least: u32, most: u32, names: &[&str]) -> Result<(),
         Some((first, last)) => (first, Some(last)),
         None => (span, None),
     };
-    let number = |text: &str| {
+    let number = |input: &str| {
         let named = names
             .iter()
-            .position(|name| text.eq_ignore_ascii_case(name));
-        match named.and_then(|place| u32::try_from(place).ok()) {
-            Some(place) => Ok(place + least),
-            None => read(text),
+            .position(|name| input.eq_ignore_ascii_case(name));
+        match named.and_then(|index| u32::try_from(index).ok()) {
+            Some(index) => Ok(index + min),
+            None => parse_int(input),
         }
     };
     let (start, end) = match (first, last) {
-        ("*" | "?", _) => (least, most),
+        ("*" | "?", _) => (min, max),
         (_, Some(last)) => (number(first)?, number(last)?),
-        (_, None) if step.is_some() => (number(first)?, most),
+        (_, None) if step.is_some() => (number(first)?, max),
         (_, None) => (number(first)?, number(first)?),
     };
-    let step = step.map_or(Ok(1), read)?;
-    if start < least {
+    let step = step.map_or(Ok(1), parse_int)?;
+    if start < min {
         return Err(format!(
-            "beginning of range ({start}) below minimum ({least}): {range}"
+            "beginning of range ({start}) below minimum ({min}): {range}"
         ));
     }
-    if end > most {
+    if end > max {
         return Err(format!(
-            "end of range ({end}) above maximum ({most}): {range}"
+            "end of range ({end}) above maximum ({max}): {range}"
         ));
     }
     if start > end {
@@ -122,25 +122,25 @@ fn check_range(range: &str, least: u32, most: u32, names: &[&str]) -> Result<(),
     Ok(())
 }
 
-fn read(text: &str) -> Result<u32, String> {
-    let number: i64 = text.parse().map_err(|_| {
-        format!("failed to parse int from {text}: strconv.Atoi: parsing {text:?}: invalid syntax")
+fn parse_int(input: &str) -> Result<u32, String> {
+    let number: i64 = input.parse().map_err(|_| {
+        format!("failed to parse int from {input}: strconv.Atoi: parsing {input:?}: invalid syntax")
     })?;
-    u32::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {text}"))
+    u32::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {input}"))
 }
 
-/// Whether text is a duration as Go writes it: `1h30m`, `-1.5s`.
-fn is_duration(text: &str) -> bool {
-    let mut rest = text.trim_start_matches(['+', '-']);
+/// Returns whether `input` is a Go duration such as `1h30m` or `-1.5s`.
+fn is_duration(input: &str) -> bool {
+    let mut rest = input.trim_start_matches(['+', '-']);
     if rest == "0" {
         return true;
     }
     let units = ["ns", "us", "µs", "μs", "ms", "s", "m", "h"];
     let mut is_duration = !rest.is_empty();
     while is_duration && !rest.is_empty() {
-        let unit = rest.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+        let unit = rest.trim_start_matches(|ch: char| ch.is_ascii_digit() || ch == '.');
         let number = &rest[..rest.len() - unit.len()];
-        let end = unit.find(|letter: char| letter.is_ascii_digit() || letter == '.');
+        let end = unit.find(|ch: char| ch.is_ascii_digit() || ch == '.');
         let (unit, next) = unit.split_at(end.unwrap_or(unit.len()));
         let has_digit = number.bytes().any(|byte| byte.is_ascii_digit());
         is_duration = has_digit && number.matches('.').count() <= 1 && units.contains(&unit);
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn schedules_are_read() {
+    fn valid_schedules_are_accepted() {
         for schedule in [
             "* * * * *",
             "*/5 0-23/2 1,15 jan-MAR sun",
@@ -168,36 +168,36 @@ mod tests {
     }
 
     #[test]
-    fn the_error_explains_what_is_wrong_with_a_schedule() {
-        let wrong = |schedule: &str| check(schedule).unwrap_err();
+    fn invalid_schedules_return_upstream_errors() {
+        let error = |schedule: &str| check(schedule).unwrap_err();
         assert_eq!(
-            wrong("* * *"),
+            error("* * *"),
             "expected exactly 5 fields, found 3: [* * *]"
         );
         assert_eq!(
-            wrong("60 * * * *"),
+            error("60 * * * *"),
             "end of range (60) above maximum (59): 60"
         );
         assert_eq!(
-            wrong("* * 0 * *"),
+            error("* * 0 * *"),
             "beginning of range (0) below minimum (1): 0"
         );
         assert_eq!(
-            wrong("5-1 * * * *"),
+            error("5-1 * * * *"),
             "beginning of range (5) beyond end of range (1): 5-1"
         );
         assert_eq!(
-            wrong("*/0 * * * *"),
+            error("*/0 * * * *"),
             "step of range should be a positive number: */0"
         );
-        assert_eq!(wrong("1-2-3 * * * *"), "too many hyphens: 1-2-3");
-        assert_eq!(wrong("1/2/3 * * * *"), "too many slashes: 1/2/3");
+        assert_eq!(error("1-2-3 * * * *"), "too many hyphens: 1-2-3");
+        assert_eq!(error("1/2/3 * * * *"), "too many slashes: 1/2/3");
         assert_eq!(
-            wrong("x * * * *"),
+            error("x * * * *"),
             "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax"
         );
-        assert_eq!(wrong("@often"), "unrecognized descriptor: @often");
-        assert_eq!(wrong("@every soon"), "failed to parse duration @every soon");
-        assert_eq!(wrong(""), "empty spec string");
+        assert_eq!(error("@often"), "unrecognized descriptor: @often");
+        assert_eq!(error("@every soon"), "failed to parse duration @every soon");
+        assert_eq!(error(""), "empty spec string");
     }
 }

@@ -1,98 +1,94 @@
-//! Rules for events. The core accepts what older reporters write, and the events' own group is strict.
+//! Checks for events. The core group is lenient toward legacy clients, while `events.k8s.io` is strict.
 
+use super::error_list::{ErrorList, IMMUTABLE};
+use super::field::{Field, semantic_eq};
 use super::names;
-use super::place::{Place, is_same};
-use super::report::{IMMUTABLE, Report};
+use crate::conversion::EVENT_NAMES;
 use crate::json::{Value, json};
-use crate::scheme::conversion::EVENT_NAMES;
 
-/// The most bytes that short texts may have.
-const SHORT: usize = 128;
+/// The maximum length in bytes of `reportingInstance`, `action` and `reason`.
+const MAX_FIELD_LEN: usize = 128;
 
-/// The most bytes of the note.
-const NOTE: usize = 1024;
+/// The maximum length in bytes of the note.
+const MAX_NOTE_LEN: usize = 1024;
 
-/// A field of an event of its own group. Errors use the field's name in the core, except for the reporter.
-fn field<'a>(event: &Place<'a>, name: &str) -> Place<'a> {
-    let place = event.at(name);
+/// Returns a field of an `events.k8s.io` event. Errors use the core field name, except for `reportingController`.
+fn event_field<'a>(event: &Field<'a>, name: &str) -> Field<'a> {
+    let field = event.at(name);
     let (first, rest) = name.split_at(name.find('.').unwrap_or(name.len()));
-    match EVENT_NAMES.iter().find(|(own, _)| *own == first) {
-        Some((_, of_core)) if first != "reportingController" => {
-            place.called(format!("{of_core}{rest}"))
+    match EVENT_NAMES.iter().find(|(new_name, _)| *new_name == first) {
+        Some((_, core_name)) if first != "reportingController" => {
+            field.with_path(format!("{core_name}{rest}"))
         }
-        _ => place,
+        _ => field,
     }
 }
 
-/// Rules for events of the core.
-pub(super) fn check_core(new: &Place<'_>, _: Option<&Place<'_>>, report: &mut Report) {
-    let parts = Parts {
-        about: new.at("involvedObject.namespace"),
+/// Checks a core event.
+pub(super) fn check_core(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let fields = EventFields {
+        involved_namespace: new.at("involvedObject.namespace"),
         reporter: new.at("reportingComponent"),
         note: new.at("message"),
     };
-    check_any(new, &parts, report);
+    check_common(new, &fields, errs);
 }
 
-/// Rules for events of their own group.
-pub(super) fn check(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    let parts = Parts {
-        about: field(new, "regarding.namespace"),
+/// Checks an `events.k8s.io` event.
+pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let fields = EventFields {
+        involved_namespace: event_field(new, "regarding.namespace"),
         reporter: new.at("reportingController"),
-        note: field(new, "note"),
+        note: event_field(new, "note"),
     };
-    check_any(new, &parts, report);
+    check_common(new, &fields, errs);
     let series = new.at("series");
     let is_same_series = old.is_some_and(|old| {
         let before = old.at("series");
-        is_same(series.value, before.value) && series.is_there() == before.is_there()
+        semantic_eq(series.value, before.value) && series.is_set() == before.is_set()
     });
-    if series.is_there() && !is_same_series {
+    if series.is_set() && !is_same_series {
         let count = series.at("count");
-        if count.number().unwrap_or_default() < 2 {
-            report.invalid_value(&count, json!(""), "should be at least 2");
+        if count.as_i64().unwrap_or_default() < 2 {
+            errs.invalid_value(&count, json!(""), "should be at least 2");
         }
-        report.check_there(&series.at("lastObservedTime"));
+        errs.check_required(&series.at("lastObservedTime"));
     }
     match old {
-        Some(old) => check_unchanged(new, old, report),
-        None => check_new(new, report),
+        Some(old) => check_immutable(new, old, errs),
+        None => check_new(new, errs),
     }
 }
 
-/// A new event needs a time, and may not have the deprecated fields.
-fn check_new(new: &Place<'_>, report: &mut Report) {
-    report.check_there(&new.at("eventTime"));
+/// Checks that a new event has an `eventTime` and no deprecated fields.
+fn check_new(new: &Field<'_>, errs: &mut ErrorList) {
+    errs.check_required(&new.at("eventTime"));
     let kind = new.at("type");
-    if !["Normal", "Warning"].contains(&kind.text()) {
-        report.invalid_value(
+    if !["Normal", "Warning"].contains(&kind.as_str()) {
+        errs.invalid_value(
             &kind,
             json!(""),
-            format!("has invalid value: {}", kind.text()),
+            format!("has invalid value: {}", kind.as_str()),
         );
     }
     for name in ["deprecatedFirstTimestamp", "deprecatedLastTimestamp"] {
-        check_unset(&field(new, name), new.at(name).is_there(), report);
+        check_unset(&event_field(new, name), new.at(name).is_set(), errs);
     }
-    let count = field(new, "deprecatedCount");
-    check_unset(
-        &count,
-        count.number().is_some_and(|count| count != 0),
-        report,
-    );
-    let source = field(new, "deprecatedSource");
+    let count = event_field(new, "deprecatedCount");
+    check_unset(&count, count.as_i64().is_some_and(|count| count != 0), errs);
+    let source = event_field(new, "deprecatedSource");
     let is_set = ["component", "host"].map(|name| !source.at(name).is_empty());
-    check_unset(&source, is_set.contains(&true), report);
+    check_unset(&source, is_set.contains(&true), errs);
 }
 
-fn check_unset(place: &Place<'_>, is_set: bool, report: &mut Report) {
+fn check_unset(field: &Field<'_>, is_set: bool, errs: &mut ErrorList) {
     if is_set {
-        report.invalid_value(place, json!(""), "needs to be unset");
+        errs.invalid_value(field, json!(""), "needs to be unset");
     }
 }
 
-/// Only the series may change.
-fn check_unchanged(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
+/// Checks that only the series has changed.
+fn check_immutable(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
     const FIELDS: [&str; 13] = [
         "regarding",
         "reason",
@@ -109,59 +105,59 @@ fn check_unchanged(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
         "reportingInstance",
     ];
     for name in FIELDS {
-        let (new, old) = (field(new, name), old.at(name));
-        if is_same(new.value, old.value) {
+        let (new, old) = (event_field(new, name), old.at(name));
+        if semantic_eq(new.value, old.value) {
             continue;
         }
-        // A missing value is shown as the empty value of its type.
+        // A missing value is reported as the zero value of its type.
         let value = match (new.value, old.value) {
             (Value::Null, Value::String(_)) => json!(""),
             (Value::Null, Value::Number(_)) => json!(0),
             (value, _) => value.clone(),
         };
-        report.invalid_value(&new, value, IMMUTABLE);
+        errs.invalid_value(&new, value, IMMUTABLE);
     }
 }
 
-/// Fields that have different names in the two kinds of events.
-struct Parts<'a> {
-    about: Place<'a>,
-    reporter: Place<'a>,
-    note: Place<'a>,
+/// The fields whose names differ between the two API groups.
+struct EventFields<'a> {
+    involved_namespace: Field<'a>,
+    reporter: Field<'a>,
+    note: Field<'a>,
 }
 
-/// Rules for both kinds of events.
-fn check_any(event: &Place<'_>, parts: &Parts<'_>, report: &mut Report) {
-    // An event is in the namespace of its object. If the object has none, it is in one that always exists.
-    let namespace = event.at("metadata.namespace").text();
-    let is_of_newer_way = event.at("eventTime").is_there();
-    let is_good = match (is_of_newer_way, parts.about.text()) {
+/// Applies the checks that both API groups share.
+fn check_common(event: &Field<'_>, fields: &EventFields<'_>, errs: &mut ErrorList) {
+    // An event must be in its object's namespace, or in a built-in namespace if the object is cluster-scoped.
+    let namespace = event.at("metadata.namespace").as_str();
+    let has_event_time = event.at("eventTime").is_set();
+    let is_valid = match (has_event_time, fields.involved_namespace.as_str()) {
         (true, "") => ["default", "kube-system"].contains(&namespace),
         (false, "") => ["", "default"].contains(&namespace),
         (true, _) => true,
-        (false, about) => about == namespace,
+        (false, involved_namespace) => involved_namespace == namespace,
     };
-    if !is_good {
-        report.invalid_text(&parts.about, "does not match event.namespace");
+    if !is_valid {
+        errs.invalid_str(&fields.involved_namespace, "does not match event.namespace");
     }
-    if !is_of_newer_way {
+    if !has_event_time {
         return;
     }
-    // Newer events say who reports what.
-    let reporter = parts.reporter.called("reportingController");
-    report.check_there(&reporter);
-    report.invalid_each(&reporter, names::qualified(reporter.text()));
+    // Events with an `eventTime` must identify their reporter, action and reason.
+    let reporter = fields.reporter.with_path("reportingController");
+    errs.check_required(&reporter);
+    errs.invalid_each(&reporter, names::qualified(reporter.as_str()));
     for name in ["reportingInstance", "action", "reason"] {
-        let place = event.at(name);
-        report.check_there(&place);
-        check_length(&place, SHORT, report);
+        let field = event.at(name);
+        errs.check_required(&field);
+        check_length(&field, MAX_FIELD_LEN, errs);
     }
-    check_length(&parts.note, NOTE, report);
+    check_length(&fields.note, MAX_NOTE_LEN, errs);
 }
 
-fn check_length(place: &Place<'_>, most: usize, report: &mut Report) {
-    if place.text().len() > most {
-        let detail = format!("can have at most {most} characters");
-        report.invalid_value(place, json!(""), detail);
+fn check_length(field: &Field<'_>, max: usize, errs: &mut ErrorList) {
+    if field.as_str().len() > max {
+        let detail = format!("can have at most {max} characters");
+        errs.invalid_value(field, json!(""), detail);
     }
 }

@@ -1,190 +1,189 @@
-//! Rules for kinds that extend the API: webhooks and other servers. Those for custom kinds are in
-//! [`crate::apiextensions::crd`].
+//! Checks for webhook configurations and APIServices. For CRDs, see [`crate::apiextensions::crd`].
 
 use std::collections::HashSet;
 
-use super::place::Place;
-use super::report::Report;
+use super::error_list::ErrorList;
+use super::field::Field;
 use super::{labels, names};
 use crate::json::json;
-use crate::scheme::kind::NameRule;
+use crate::scheme::api_resource::NameRule;
 
-/// The versions of reviews that webhooks may support.
-const REVIEWS: [&str; 2] = ["v1", "v1beta1"];
+/// The supported AdmissionReview versions.
+const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
-/// The operations that webhooks may be called for.
+/// The operations that a webhook rule can match.
 const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 
-/// Rules for both kinds of webhook configurations.
-pub(super) fn check_webhooks(new: &Place<'_>, _: Option<&Place<'_>>, report: &mut Report) {
-    let mut known = HashSet::new();
+/// Checks a mutating or validating webhook configuration.
+pub(super) fn check_webhooks(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
     for hook in new.at("webhooks").items() {
-        check_webhook(&hook, report);
+        check_webhook(&hook, errs);
         let name = hook.at("name");
-        if !name.is_empty() && !known.insert(name.text()) {
-            report.duplicate(&name);
+        if !name.is_empty() && !seen.insert(name.as_str()) {
+            errs.duplicate(&name);
         }
     }
 }
 
-fn check_webhook(hook: &Place<'_>, report: &mut Report) {
+fn check_webhook(hook: &Field<'_>, errs: &mut ErrorList) {
     let name = hook.at("name");
-    let errors = names::subdomain(name.text());
+    let errors = names::subdomain(name.as_str());
     if name.is_empty() {
-        report.required(&name, "");
+        errs.required(&name, "");
     } else if !errors.is_empty() {
-        report.invalid(&name, errors.join(","));
-    } else if name.text().split('.').count() < 3 {
-        report.invalid(
+        errs.invalid(&name, errors.join(","));
+    } else if name.as_str().split('.').count() < 3 {
+        errs.invalid(
             &name,
             "should be a domain with at least three segments separated by dots",
         );
     }
     for rule in hook.at("rules").items() {
-        check_rule(&rule, report);
+        check_rule(&rule, errs);
     }
-    report.check_choice(&hook.at("failurePolicy"), &["Fail", "Ignore"]);
-    report.check_choice(&hook.at("matchPolicy"), &["Equivalent", "Exact"]);
-    report.check_choice(&hook.at("reinvocationPolicy"), &["IfNeeded", "Never"]);
+    errs.check_enum(&hook.at("failurePolicy"), &["Fail", "Ignore"]);
+    errs.check_enum(&hook.at("matchPolicy"), &["Equivalent", "Exact"]);
+    errs.check_enum(&hook.at("reinvocationPolicy"), &["IfNeeded", "Never"]);
     let effects = hook.at("sideEffects");
-    match effects.is_there() {
-        true => report.check_choice(&effects, &["None", "NoneOnDryRun"]),
-        false => report.required(&effects, "must specify one of None, NoneOnDryRun"),
+    match effects.is_set() {
+        true => errs.check_enum(&effects, &["None", "NoneOnDryRun"]),
+        false => errs.required(&effects, "must specify one of None, NoneOnDryRun"),
     }
     let timeout = hook.at("timeoutSeconds");
     if timeout
-        .number()
+        .as_i64()
         .is_some_and(|seconds| !(1..=30).contains(&seconds))
     {
-        report.invalid(
+        errs.invalid(
             &timeout,
             "the timeout value must be between 1 and 30 seconds",
         );
     }
-    labels::check_selector(&hook.at("namespaceSelector"), report);
-    labels::check_selector(&hook.at("objectSelector"), report);
-    check_client(&hook.at("clientConfig"), report);
-    check_reviews(&hook.at("admissionReviewVersions"), report);
+    labels::check_selector(&hook.at("namespaceSelector"), errs);
+    labels::check_selector(&hook.at("objectSelector"), errs);
+    check_client(&hook.at("clientConfig"), errs);
+    check_review_versions(&hook.at("admissionReviewVersions"), errs);
 }
 
-fn check_rule(rule: &Place<'_>, report: &mut Report) {
+fn check_rule(rule: &Field<'_>, errs: &mut ErrorList) {
     let operations = rule.at("operations");
-    report.check_there(&operations);
-    if operations.len() > 1 && operations.texts().contains(&"*") {
-        report.invalid(
+    errs.check_required(&operations);
+    if operations.len() > 1 && operations.strings().contains(&"*") {
+        errs.invalid(
             &operations,
             "if '*' is present, must not specify other operations",
         );
     }
     for operation in operations.items() {
-        report.check_choice(&operation, &OPERATIONS);
+        errs.check_enum(&operation, &OPERATIONS);
     }
-    for (field, words) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
+    for (field, label) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
         let list = rule.at(field);
-        report.check_there(&list);
-        if list.len() > 1 && list.texts().contains(&"*") {
-            report.invalid(
+        errs.check_required(&list);
+        if list.len() > 1 && list.strings().contains(&"*") {
+            errs.invalid(
                 &list,
-                format!("if '*' is present, must not specify other {words}"),
+                format!("if '*' is present, must not specify other {label}"),
             );
         }
     }
     for version in rule.at("apiVersions").items() {
-        report.check_there(&version);
+        errs.check_required(&version);
     }
     let resources = rule.at("resources");
-    report.check_there(&resources);
+    errs.check_required(&resources);
     for resource in resources.items() {
-        report.check_there(&resource);
+        errs.check_required(&resource);
     }
-    if resources.len() > 1 && resources.texts().contains(&"*/*") {
-        report.invalid(
+    if resources.len() > 1 && resources.strings().contains(&"*/*") {
+        errs.invalid(
             &resources,
             "if '*/*' is present, must not specify other resources",
         );
     }
-    report.check_choice(&rule.at("scope"), &["*", "Cluster", "Namespaced"]);
+    errs.check_enum(&rule.at("scope"), &["*", "Cluster", "Namespaced"]);
 }
 
-fn check_client(client: &Place<'_>, report: &mut Report) {
+fn check_client(client: &Field<'_>, errs: &mut ErrorList) {
     let (address, service) = (client.at("url"), client.at("service"));
-    if address.is_there() == service.is_there() {
-        return report.required(client, "exactly one of url or service is required");
+    if address.is_set() == service.is_set() {
+        return errs.required(client, "exactly one of url or service is required");
     }
-    if address.is_there() {
-        let (scheme, rest) = address.text().split_once("://").unwrap_or(("", ""));
+    if address.is_set() {
+        let (scheme, rest) = address.as_str().split_once("://").unwrap_or(("", ""));
         if scheme != "https" {
             let detail =
                 "'https' is the only allowed URL scheme; desired format: https://host[/path]";
-            report.invalid_value(&address, json!(scheme), detail);
+            errs.invalid_value(&address, json!(scheme), detail);
         }
         if rest.is_empty() || rest.starts_with('/') {
             let detail = "host must be specified; desired format: https://host[/path]";
-            report.invalid_value(&address, json!(""), detail);
+            errs.invalid_value(&address, json!(""), detail);
         }
         return;
     }
     for field in ["name", "namespace"] {
-        let place = service.at(field);
-        if place.is_empty() {
-            report.required(&place, &format!("service {field} is required"));
+        let value = service.at(field);
+        if value.is_empty() {
+            errs.required(&value, &format!("service {field} is required"));
         }
     }
     let path = service.at("path");
-    if !path.is_empty() && !path.text().starts_with('/') {
-        report.invalid(&path, "must start with a '/'");
+    if !path.is_empty() && !path.as_str().starts_with('/') {
+        errs.invalid(&path, "must start with a '/'");
     }
     if service
         .at("port")
-        .number()
+        .as_i64()
         .is_some_and(|port| !(1..=65535).contains(&port))
     {
         let detail = "port is not valid: must be between 1 and 65535, inclusive";
-        report.invalid(&service.at("port"), detail);
+        errs.invalid(&service.at("port"), detail);
     }
 }
 
-fn check_reviews(versions: &Place<'_>, report: &mut Report) {
+fn check_review_versions(versions: &Field<'_>, errs: &mut ErrorList) {
     if versions.is_empty() {
-        return report.required(versions, "must specify one of v1, v1beta1");
+        return errs.required(versions, "must specify one of v1, v1beta1");
     }
-    let mut known = HashSet::new();
+    let mut seen = HashSet::new();
     for version in versions.items() {
-        match known.insert(version.text()) {
-            true => report.invalid_each(&version, names::service_label(version.text())),
-            false => report.invalid_text(&version, "duplicate version"),
+        match seen.insert(version.as_str()) {
+            true => errs.invalid_each(&version, names::service_label(version.as_str())),
+            false => errs.invalid_str(&version, "duplicate version"),
         }
     }
-    if !REVIEWS.iter().any(|review| known.contains(review)) {
-        report.invalid(versions, "must include at least one of v1, v1beta1");
+    if !REVIEW_VERSIONS.iter().any(|review| seen.contains(review)) {
+        errs.invalid(versions, "must include at least one of v1, v1beta1");
     }
 }
 
-/// Rules for APIServices, which are other servers.
-pub(super) fn check_server(new: &Place<'_>, _: Option<&Place<'_>>, report: &mut Report) {
+/// Checks an APIService.
+pub(super) fn check_api_service(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
     let spec = new.at("spec");
     let (name, version, group) = (
         new.at("metadata.name"),
         spec.at("version"),
         spec.at("group"),
     );
-    let wanted = format!("{}.{}", version.text(), group.text());
-    if name.text() != wanted {
-        report.invalid_text(
+    let expected = format!("{}.{}", version.as_str(), group.as_str());
+    if name.as_str() != expected {
+        errs.invalid_str(
             &name,
-            format!("must be `spec.version+\".\"+spec.group`: {wanted:?}"),
+            format!("must be `spec.version+\".\"+spec.group`: {expected:?}"),
         );
     }
     if !group.is_empty() {
-        report.check_name(&group, NameRule::Subdomain);
+        errs.check_name(&group, NameRule::Subdomain);
     }
-    report.check_needed_name(&version, NameRule::ServiceLabel);
-    for (field, most) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1000)] {
-        let place = spec.at(field);
-        let number = place.number().unwrap_or_default();
-        if !(1..=most).contains(&number) {
-            let detail = format!("must be positive and less than {most}");
-            report.invalid_value(&place, json!(number), detail);
+    errs.check_required_name(&version, NameRule::ServiceLabel);
+    for (field, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1000)] {
+        let value = spec.at(field);
+        let number = value.as_i64().unwrap_or_default();
+        if !(1..=max).contains(&number) {
+            let detail = format!("must be positive and less than {max}");
+            errs.invalid_value(&value, json!(number), detail);
         }
     }
 }

@@ -1,95 +1,95 @@
-//! Labels, annotations, and selectors of labels inside objects.
+//! Checks for labels, annotations and label selectors.
 
+use super::error_list::ErrorList;
+use super::field::Field;
 use super::names;
-use super::place::Place;
-use super::report::Report;
 use crate::json::json;
 
-/// The most bytes of all annotations of an object.
-const ANNOTATIONS: usize = 256 * 1024;
+/// The maximum total size of an object's annotations.
+const MAX_ANNOTATIONS_BYTES: usize = 256 * 1024;
 
-/// Checks keys and values of labels. Errors name the map, not the entry.
-pub(super) fn check(labels: &Place<'_>, report: &mut Report) {
+/// Checks label keys and values. Errors are reported on the map, not on the entry.
+pub(super) fn check(labels: &Field<'_>, errs: &mut ErrorList) {
     for (key, value) in labels.entries() {
-        check_key(labels, key, report);
-        for detail in names::label_value(value.text()) {
-            report.invalid_value(labels, json!(value.text()), detail);
+        check_key(labels, key, errs);
+        for detail in names::label_value(value.as_str()) {
+            errs.invalid_value(labels, json!(value.as_str()), detail);
         }
     }
 }
 
-/// Checks a key of labels. Errors name the given place.
-pub(super) fn check_key(place: &Place<'_>, key: &str, report: &mut Report) {
+/// Checks a label key. Errors are reported on `field`.
+pub(super) fn check_key(field: &Field<'_>, key: &str, errs: &mut ErrorList) {
     for detail in names::qualified(key) {
-        report.invalid_value(place, json!(key), detail);
+        errs.invalid_value(field, json!(key), detail);
     }
 }
 
-/// Checks the keys of annotations, and the size of all annotations together.
-pub(super) fn check_annotations(annotations: &Place<'_>, report: &mut Report) {
+/// Checks annotation keys and the total size of the annotations.
+pub(super) fn check_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
     let mut size = 0;
     for (key, value) in annotations.entries() {
-        // Capitals are allowed everywhere in these keys.
+        // Annotation keys may contain uppercase letters anywhere.
         for detail in names::qualified(&key.to_lowercase()) {
-            report.invalid_value(annotations, json!(key), detail);
+            errs.invalid_value(annotations, json!(key), detail);
         }
         size += key.len() + value.len();
     }
-    if size > ANNOTATIONS {
-        report.too_long(annotations, ANNOTATIONS);
+    if size > MAX_ANNOTATIONS_BYTES {
+        errs.too_long(annotations, MAX_ANNOTATIONS_BYTES);
     }
 }
 
 /// Checks that a selector is well-formed.
-pub(super) fn check_selector(selector: &Place<'_>, report: &mut Report) {
-    check(&selector.at("matchLabels"), report);
+pub(super) fn check_selector(selector: &Field<'_>, errs: &mut ErrorList) {
+    check(&selector.at("matchLabels"), errs);
     for requirement in selector.at("matchExpressions").items() {
         check_requirement(
             &requirement,
             &["In", "NotIn", "Exists", "DoesNotExist"],
-            report,
+            errs,
         );
         for value in requirement.at("values").items() {
-            report.invalid_each(&value, names::label_value(value.text()));
+            errs.invalid_each(&value, names::label_value(value.as_str()));
         }
     }
 }
 
-/// Checks one requirement of a selector, but not the form of its values.
-pub(super) fn check_requirement(requirement: &Place<'_>, operators: &[&str], report: &mut Report) {
+/// Checks a selector requirement, except for the syntax of its values.
+pub(super) fn check_requirement(requirement: &Field<'_>, operators: &[&str], errs: &mut ErrorList) {
     let (operator, values) = (requirement.at("operator"), requirement.at("values"));
-    match operator.text() {
-        text if !operators.contains(&text) => {
-            report.invalid_text(&operator, "not a valid selector operator");
+    match operator.as_str() {
+        name if !operators.contains(&name) => {
+            errs.invalid_str(&operator, "not a valid selector operator");
         }
         "In" | "NotIn" if values.is_empty() => {
             let detail = "must be specified when `operator` is 'In' or 'NotIn'";
-            report.required(&values, detail);
+            errs.required(&values, detail);
         }
         "Exists" | "DoesNotExist" if !values.is_empty() => {
             let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-            report.forbidden(&values, detail);
+            errs.forbidden(&values, detail);
         }
         "Gt" | "Lt" if values.len() != 1 => {
             let detail = "must be specified single value when `operator` is 'Lt' or 'Gt'";
-            report.required(&values, detail);
+            errs.required(&values, detail);
         }
         _ => {}
     }
-    check_key(&requirement.at("key"), requirement.at("key").text(), report);
+    check_key(&requirement.at("key"), requirement.at("key").as_str(), errs);
 }
 
-/// Whether a selector matches some labels.
-pub(super) fn does_match(selector: &Place<'_>, labels: &Place<'_>) -> bool {
+/// Returns whether a selector matches the labels.
+pub(super) fn selector_matches(selector: &Field<'_>, labels: &Field<'_>) -> bool {
     let value = |key: &str| labels.value.get(key).and_then(|value| value.as_str());
     let has_labels = selector
         .at("matchLabels")
         .entries()
-        .all(|(key, wanted)| value(key) == Some(wanted.text()));
-    let fulfils = |requirement: Place<'_>| {
-        let found = value(requirement.at("key").text());
-        let values = requirement.at("values").texts();
-        match requirement.at("operator").text() {
+        .all(|(key, expected)| value(key) == Some(expected.as_str()));
+    let satisfies = |requirement: Field<'_>| {
+        let found = value(requirement.at("key").as_str());
+        let values = requirement.at("values").strings();
+        match requirement.at("operator").as_str() {
             "In" => found.is_some_and(|found| values.contains(&found)),
             "NotIn" => !found.is_some_and(|found| values.contains(&found)),
             "Exists" => found.is_some(),
@@ -97,7 +97,7 @@ pub(super) fn does_match(selector: &Place<'_>, labels: &Place<'_>) -> bool {
             _ => false,
         }
     };
-    has_labels && selector.at("matchExpressions").items().all(fulfils)
+    has_labels && selector.at("matchExpressions").items().all(satisfies)
 }
 
 #[cfg(test)]
@@ -106,7 +106,7 @@ mod tests {
     use crate::json::Value;
 
     fn matches(selector: &Value, labels: &Value) -> bool {
-        does_match(&Place::whole(selector), &Place::whole(labels))
+        selector_matches(&Field::root(selector), &Field::root(labels))
     }
 
     #[test]
@@ -140,12 +140,12 @@ mod tests {
             { "key": "a", "operator": "Exists", "values": ["x"] },
             { "key": "a", "operator": "Is" },
         ] });
-        let mut report = Report::default();
+        let mut errs = ErrorList::default();
         check_selector(
-            &Place::whole(&selector).called("spec.selector"),
-            &mut report,
+            &Field::root(&selector).with_path("spec.selector"),
+            &mut errs,
         );
-        let fields: Vec<String> = report
+        let fields: Vec<String> = errs
             .into_errors()
             .into_iter()
             .map(|error| error.field)
@@ -163,9 +163,9 @@ mod tests {
     #[test]
     fn the_total_size_of_annotations_is_limited() {
         let annotations = json!({ "A.b/C": "x".repeat(200_000), "b": "x".repeat(100_000) });
-        let mut report = Report::default();
-        check_annotations(&Place::whole(&annotations), &mut report);
-        let errors = report.into_errors();
+        let mut errs = ErrorList::default();
+        check_annotations(&Field::root(&annotations), &mut errs);
+        let errors = errs.into_errors();
         assert_eq!(
             errors[0].body(),
             "Too long: may not be more than 262144 bytes"

@@ -1,98 +1,102 @@
-//! Rules for the `metadata` of all kinds, and for what may not change there.
+//! Checks for `ObjectMeta`, on create and update.
 
 use std::collections::BTreeSet;
 
-use super::place::Place;
-use super::report::Report;
+use super::error_list::ErrorList;
+use super::field::Field;
 use super::{labels, names};
 use crate::json::json;
-use crate::scheme::kind::{Kind, NameRule};
+use crate::scheme::api_resource::{ApiResource, NameRule};
 
-/// The longest name of a field manager.
-const MANAGER: usize = 128;
-/// The longest name of a subresource in managed fields.
-const SUBRESOURCE: usize = 256;
+/// The maximum length of a field manager name.
+const MAX_MANAGER_LEN: usize = 128;
+/// The maximum length of a subresource name in `managedFields`.
+const MAX_SUBRESOURCE_LEN: usize = 256;
 /// Finalizers that need no domain.
 const STANDARD_FINALIZERS: [&str; 3] = ["foregroundDeletion", "kubernetes", "orphan"];
 
-/// Rules for every object. It must have a name: one from `generateName` must be made before.
-pub(super) fn check(kind: &Kind, metadata: &Place<'_>, report: &mut Report) {
+/// Checks the metadata of any object. `generateName` must already have been resolved to a name.
+pub(super) fn check(resource: &ApiResource, metadata: &Field<'_>, errs: &mut ErrorList) {
     let prefix = metadata.at("generateName");
-    if !prefix.text().is_empty() {
-        report.invalid_each(
+    if !prefix.as_str().is_empty() {
+        errs.invalid_each(
             &prefix,
-            names::generate_name_errors(kind.names, prefix.text()),
+            names::generate_name_errors(resource.names, prefix.as_str()),
         );
     }
     let name = metadata.at("name");
-    match name.text() {
-        "" => report.required(&name, "name or generateName is required"),
-        text => report.invalid_each(&name, names::name_errors(kind.names, text)),
+    match name.as_str() {
+        "" => errs.required(&name, "name or generateName is required"),
+        value => errs.invalid_each(&name, names::name_errors(resource.names, value)),
     }
     let namespace = metadata.at("namespace");
-    match (kind.namespaced, namespace.text()) {
-        (true, "") => report.required(&namespace, ""),
-        (true, text) => report.invalid_each(&namespace, names::label(text)),
+    match (resource.namespaced, namespace.as_str()) {
+        (true, "") => errs.required(&namespace, ""),
+        (true, value) => errs.invalid_each(&namespace, names::label(value)),
         (false, "") => {}
-        (false, _) => report.forbidden(&namespace, "not allowed on this type"),
+        (false, _) => errs.forbidden(&namespace, "not allowed on this type"),
     }
-    // Upstream's extension servers, which have these kinds, do not know the rule.
+    // Upstream serves these groups from extension servers, which do not restrict unqualified finalizers.
     let is_extension =
-        ["apiextensions.k8s.io", "apiregistration.k8s.io"].contains(&kind.group.as_str());
-    check_parts(metadata, !is_extension && kind.custom.is_none(), report);
+        ["apiextensions.k8s.io", "apiregistration.k8s.io"].contains(&resource.group.as_str());
+    check_common(metadata, !is_extension && resource.custom.is_none(), errs);
 }
 
-/// Rules for the metadata of an object inside of a custom one. It needs no name.
-pub(super) fn check_embedded(metadata: &Place<'_>, report: &mut Report) {
+/// Checks the metadata of a resource embedded in a custom resource. The name is optional.
+pub(super) fn check_embedded(metadata: &Field<'_>, errs: &mut ErrorList) {
     let prefix = metadata.at("generateName");
-    report.invalid_each(
+    errs.invalid_each(
         &prefix,
-        names::generate_name_errors(NameRule::Path, prefix.text()),
+        names::generate_name_errors(NameRule::Path, prefix.as_str()),
     );
-    report.check_name(&metadata.at("name"), NameRule::Path);
-    report.check_name(&metadata.at("namespace"), NameRule::Label);
-    check_parts(metadata, false, report);
+    errs.check_name(&metadata.at("name"), NameRule::Path);
+    errs.check_name(&metadata.at("namespace"), NameRule::Label);
+    check_common(metadata, false, errs);
 }
 
-/// Everything but the name and the namespace.
-fn check_parts(metadata: &Place<'_>, has_standard_finalizers: bool, report: &mut Report) {
-    report.check_not_negative(&metadata.at("generation"));
-    labels::check(&metadata.at("labels"), report);
-    labels::check_annotations(&metadata.at("annotations"), report);
-    check_owners(&metadata.at("ownerReferences"), report);
-    check_finalizers(&metadata.at("finalizers"), has_standard_finalizers, report);
-    check_managed_fields(&metadata.at("managedFields"), report);
+/// Checks everything except the name and the namespace.
+fn check_common(metadata: &Field<'_>, require_standard_finalizers: bool, errs: &mut ErrorList) {
+    errs.check_non_negative(&metadata.at("generation"));
+    labels::check(&metadata.at("labels"), errs);
+    labels::check_annotations(&metadata.at("annotations"), errs);
+    check_owner_references(&metadata.at("ownerReferences"), errs);
+    check_finalizers(
+        &metadata.at("finalizers"),
+        require_standard_finalizers,
+        errs,
+    );
+    check_managed_fields(&metadata.at("managedFields"), errs);
 }
 
-/// Errors name the list, as upstream's do. So if two owners have the same error, it is reported once.
-fn check_owners(owners: &Place<'_>, report: &mut Report) {
+/// Like upstream, reports errors on the list, so identical errors from two owners are reported once.
+fn check_owner_references(owners: &Field<'_>, errs: &mut ErrorList) {
     let mut controller: Option<String> = None;
     let mut has_two = false;
     for owner in owners.items() {
-        let owner = owner.called(&owners.path);
+        let owner = owner.with_path(&owners.path);
         let (version, kind) = (owner.at("apiVersion"), owner.at("kind"));
         let is_versioned = version
-            .text()
+            .as_str()
             .rsplit('/')
             .next()
             .is_some_and(|last| !last.is_empty());
-        if !is_versioned || version.text().matches('/').count() > 1 {
-            report.invalid_text(&version, "version must not be empty");
+        if !is_versioned || version.as_str().matches('/').count() > 1 {
+            errs.invalid_str(&version, "version must not be empty");
         }
         for field in [&kind, &owner.at("name"), &owner.at("uid")] {
-            if field.text().is_empty() {
-                report.invalid_text(field, "must not be empty");
+            if field.as_str().is_empty() {
+                errs.invalid_str(field, "must not be empty");
             }
         }
-        if (version.text(), kind.text()) == ("v1", "Event") {
-            report.invalid(&owner, "/v1, Kind=Event is disallowed from being an owner");
+        if (version.as_str(), kind.as_str()) == ("v1", "Event") {
+            errs.invalid(&owner, "/v1, Kind=Event is disallowed from being an owner");
         }
         if !owner.at("controller").is_true() {
             continue;
         }
-        let this = format!("{}/{}", kind.text(), owner.at("name").text());
+        let this = format!("{}/{}", kind.as_str(), owner.at("name").as_str());
         match &controller {
-            // One such error is enough: each has the whole list in it.
+            // Report this only once, because the error contains the whole list.
             Some(_) if has_two => {}
             Some(first) => {
                 has_two = true;
@@ -100,66 +104,74 @@ fn check_owners(owners: &Place<'_>, report: &mut Report) {
                     "Only one reference can have Controller set to true. Found \"true\" in references for {first} and \
                      {this}"
                 );
-                report.invalid(owners, detail);
+                errs.invalid(owners, detail);
             }
             None => controller = Some(this),
         }
     }
 }
 
-/// Most kinds allow only a few finalizers without a domain.
-fn check_finalizers(finalizers: &Place<'_>, has_standard_ones: bool, report: &mut Report) {
-    let texts = finalizers.texts();
-    for text in &texts {
-        for detail in names::qualified(text) {
-            report.invalid_value(finalizers, json!(text), detail);
+/// Checks finalizer names. Most resources allow only the standard finalizers to omit a domain.
+fn check_finalizers(finalizers: &Field<'_>, require_standard: bool, errs: &mut ErrorList) {
+    let values = finalizers.strings();
+    for value in &values {
+        for detail in names::qualified(value) {
+            errs.invalid_value(finalizers, json!(value), detail);
         }
     }
-    if has_standard_ones {
+    if require_standard {
         for finalizer in finalizers.items() {
-            let text = finalizer.text();
-            if !text.contains('/') && !STANDARD_FINALIZERS.contains(&text) {
+            let value = finalizer.as_str();
+            if !value.contains('/') && !STANDARD_FINALIZERS.contains(&value) {
                 let detail = "name is neither a standard finalizer name nor is it fully qualified";
-                report.invalid_text(&finalizer, detail);
+                errs.invalid_str(&finalizer, detail);
             }
         }
     }
-    if texts.contains(&"orphan") && texts.contains(&"foregroundDeletion") {
-        report.invalid(
+    if values.contains(&"orphan") && values.contains(&"foregroundDeletion") {
+        errs.invalid(
             finalizers,
             "finalizer orphan and foregroundDeletion cannot be both set",
         );
     }
 }
 
-pub(super) fn check_managed_fields(managed: &Place<'_>, report: &mut Report) {
+pub(super) fn check_managed_fields(managed: &Field<'_>, errs: &mut ErrorList) {
     for entry in managed.items() {
         let operation = entry.at("operation");
-        if !["Apply", "Update"].contains(&operation.text()) {
-            report.invalid_text(&operation, "must be `Apply` or `Update`");
+        if !["Apply", "Update"].contains(&operation.as_str()) {
+            errs.invalid_str(&operation, "must be `Apply` or `Update`");
         }
-        let form = entry.at("fieldsType");
-        if !["", "FieldsV1"].contains(&form.text()) {
-            report.invalid_text(&form, "must be `FieldsV1`");
+        let fields_type = entry.at("fieldsType");
+        if !["", "FieldsV1"].contains(&fields_type.as_str()) {
+            errs.invalid_str(&fields_type, "must be `FieldsV1`");
         }
-        for (field, most) in [("manager", MANAGER), ("subresource", SUBRESOURCE)] {
+        for (field, max) in [
+            ("manager", MAX_MANAGER_LEN),
+            ("subresource", MAX_SUBRESOURCE_LEN),
+        ] {
             let field = entry.at(field);
-            if field.len() > most {
-                report.too_long(&field, most);
+            if field.len() > max {
+                errs.too_long(&field, max);
             }
         }
     }
 }
 
-/// Rules for changes. A new object may leave out what the server sets itself (uid, times): as in upstream, it is taken
-/// over from the old one.
-pub(super) fn check_change(kind: &Kind, new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
-    if old.at("deletionTimestamp").is_there() {
+/// Checks a metadata update. The new object may omit server-set fields (UID, timestamps), which are carried over from
+/// the old object as in upstream.
+pub(super) fn check_update(
+    resource: &ApiResource,
+    new: &Field<'_>,
+    old: &Field<'_>,
+    errs: &mut ErrorList,
+) {
+    if old.at("deletionTimestamp").is_set() {
         let finalizers = new.at("finalizers");
-        let known: BTreeSet<&str> = old.at("finalizers").texts().into_iter().collect();
-        let wanted: BTreeSet<&str> = finalizers.texts().into_iter().collect();
-        let added: Vec<String> = wanted
-            .difference(&known)
+        let existing: BTreeSet<&str> = old.at("finalizers").strings().into_iter().collect();
+        let expected: BTreeSet<&str> = finalizers.strings().into_iter().collect();
+        let added: Vec<String> = expected
+            .difference(&existing)
             .map(|one| format!("{one:?}"))
             .collect();
         if !added.is_empty() {
@@ -167,12 +179,12 @@ pub(super) fn check_change(kind: &Kind, new: &Place<'_>, old: &Place<'_>, report
                 "no new finalizers can be added if the object is being deleted, found new finalizers []string{{{}}}",
                 added.join(", ")
             );
-            report.forbidden(&finalizers, detail);
+            errs.forbidden(&finalizers, detail);
         }
     }
     let version = new.at("resourceVersion");
-    if kind.needs_version && ["", "0"].contains(&version.text()) {
-        report.invalid_value(&version, json!(0), "must be specified for an update");
+    if resource.needs_version && ["", "0"].contains(&version.as_str()) {
+        errs.invalid_value(&version, json!(0), "must be specified for an update");
     }
     let fields = [
         "name",
@@ -188,7 +200,7 @@ pub(super) fn check_change(kind: &Kind, new: &Place<'_>, old: &Place<'_>, report
             .get(field)
             .is_some_and(|value| !value.is_null() && *value != old.value[field])
         {
-            report.check_unchanged(&new.at(field), &old.at(field));
+            errs.check_immutable(&new.at(field), &old.at(field));
         }
     }
 }
@@ -198,56 +210,56 @@ mod tests {
     use super::*;
     use crate::json::Value;
 
-    fn kind(namespaced: bool, needs_version: bool) -> Kind {
+    fn kind(namespaced: bool, needs_version: bool) -> ApiResource {
         let row = json!({
             "kind": "Thing", "plural": "things", "namespaced": namespaced, "needsVersion": needs_version,
         });
         serde::Deserialize::deserialize(&row).unwrap()
     }
 
-    fn lines(report: Report) -> Vec<String> {
-        let errors = report.into_errors();
+    fn lines(errs: ErrorList) -> Vec<String> {
+        let errors = errs.into_errors();
         errors
             .iter()
             .map(|error| format!("{}: {}", error.field, error.body()))
             .collect()
     }
 
-    fn found(kind: &Kind, metadata: &Value) -> Vec<String> {
-        let mut report = Report::default();
+    fn validate(resource: &ApiResource, metadata: &Value) -> Vec<String> {
+        let mut errs = ErrorList::default();
         check(
-            kind,
-            &Place::whole(metadata).called("metadata"),
-            &mut report,
+            resource,
+            &Field::root(metadata).with_path("metadata"),
+            &mut errs,
         );
-        lines(report)
+        lines(errs)
     }
 
-    fn changed(kind: &Kind, new: &Value, old: &Value) -> Vec<String> {
-        let mut report = Report::default();
-        let place = |value| Place::whole(value).called("metadata");
-        check_change(kind, &place(new), &place(old), &mut report);
-        lines(report)
+    fn changed(resource: &ApiResource, new: &Value, old: &Value) -> Vec<String> {
+        let mut errs = ErrorList::default();
+        let field = |value| Field::root(value).with_path("metadata");
+        check_update(resource, &field(new), &field(old), &mut errs);
+        lines(errs)
     }
 
     #[test]
     fn an_object_needs_a_name_and_a_namespace_if_its_kind_is_namespaced() {
         assert_eq!(
-            found(&kind(true, false), &json!({})),
+            validate(&kind(true, false), &json!({})),
             [
                 "metadata.name: Required value: name or generateName is required",
                 "metadata.namespace: Required value"
             ]
         );
         assert_eq!(
-            found(
+            validate(
                 &kind(false, false),
                 &json!({ "name": "a", "namespace": "b" })
             ),
             ["metadata.namespace: Forbidden: not allowed on this type"]
         );
         assert!(
-            found(
+            validate(
                 &kind(true, false),
                 &json!({ "name": "a", "namespace": "b" })
             )
@@ -260,7 +272,7 @@ mod tests {
         let metadata = json!({
             "name": "a", "labels": { "a b": "x y" }, "finalizers": ["a/b/c"], "annotations": { "a b": "" },
         });
-        let fields: Vec<String> = found(&kind(false, false), &metadata)
+        let fields: Vec<String> = validate(&kind(false, false), &metadata)
             .iter()
             .map(|line| {
                 line.split(": must")
@@ -291,14 +303,14 @@ mod tests {
         };
         let metadata =
             json!({ "name": "a", "ownerReferences": [owner("b"), owner("c"), owner("d")] });
-        let lines = found(&kind(false, false), &metadata);
+        let lines = validate(&kind(false, false), &metadata);
         assert_eq!(lines.len(), 1);
         assert!(lines[0].ends_with(
             "Only one reference can have Controller set to true. Found \"true\" in references for Deployment/b and \
              Deployment/c"
         ));
         assert_eq!(
-            found(
+            validate(
                 &kind(false, false),
                 &json!({ "name": "a", "ownerReferences": [{}] })
             ),

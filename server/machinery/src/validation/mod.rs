@@ -1,76 +1,76 @@
-//! Checks whether an object may be stored: names, metadata, and the rules of the common kinds.
+//! Validation of object names, metadata and the specs of built-in resources.
 //!
-//! Rules run on objects whose defaults are filled in, and whose types fit the schema. They never require what a default
-//! or the server itself provides (addresses of services, selectors of jobs, uids). If it is not known how strict
-//! upstream is, they are lenient: a bad object that was stored can be repaired, but there is no way around a wrong
-//! refusal. All rules are rows of `data/rules.yaml`. Where a row is not enough, it names a check in code; these are
-//! here, in a module for each family of kinds. Errors have upstream's fields, reasons and words, and upstream's order as far as it is known. Where upstream
-//! shows a difference of Go types, the changed fields are shown.
+//! Validation runs on defaulted objects whose types match the schema. It never requires a value that defaulting or the
+//! server provides (cluster IPs, job selectors, UIDs). Where upstream's strictness is unknown, it is lenient: an
+//! invalid stored object can be repaired, but a wrong rejection has no workaround.
+//!
+//! All rules are declared in `data/rules.yaml`. Where a declarative rule is not enough, it names a check in one of the
+//! submodules. Errors have upstream's field paths, types and messages, and upstream's order as far as it is known.
+//! Where upstream prints a diff of Go structs, the changed fields are listed.
 //!
 //! What is enforced:
 //!
-//! - *All kinds*: names by the rule of the kind, a namespace where one belongs, keys and values of labels,
-//!   annotations (keys, 256 KiB), owners (complete, one controller), finalizers (names, none added once deletion
-//!   began), managed fields, and that name, namespace, uid and times stay. `resourceVersion` where the kind needs
-//!   one.
-//! - *Pods and templates*: containers (name, image, ports, variables and their sources, mounts that name volumes,
-//!   devices, probes, hooks, resources with requests up to limits, claims), init and ephemeral containers, volumes
-//!   (name, one complete kind, items, modes), policies, DNS, security numbers, affinities, tolerations, spreading,
-//!   gates, host names and aliases, host ports. Of a pod only images, the deadline (shorter), tolerations (more),
-//!   gates (fewer) and a negative grace (to 1) may change.
-//! - *Deployment, ReplicaSet, StatefulSet, DaemonSet, ReplicationController*: counts, a selector that is not empty
-//!   and matches the template, strategies, restart policy `Always`; selectors stay, of a StatefulSet all but a few
-//!   fields. Counts in their status. ControllerRevision: data, which stay.
-//! - *Job, CronJob*: counts, completion modes, restart policies, the template of a job that has started stays;
-//!   schedules, time zones by their letters only, concurrency, short names.
-//! - *HorizontalPodAutoscaler, PodDisruptionBudget*: bounds, target, metrics by type, behaviour; one bound, selector.
-//! - *Service, Endpoints, EndpointSlice*: ports (names, numbers, protocols, node ports 30000-32767), types, addresses
-//!   that stay, affinity, traffic policies, external names; addresses of each type.
-//! - *Ingress, IngressClass, NetworkPolicy*: hosts, paths, backends; controller, which stays; ports, peers, ranges.
-//! - *ConfigMap, Secret*: keys, 1 MiB, `immutable`; base64, type, which stays, and keys of well-known types.
+//! - *All resources*: the name, the namespace if namespaced, label keys and values, annotations (keys, 256 KiB), owner
+//!   references (complete, one controller), finalizers (names, none added during deletion) and managed fields. Name,
+//!   namespace, UID and timestamps are immutable. `resourceVersion` is required if the resource disallows unconditional
+//!   updates.
+//! - *Pods and pod templates*: containers (name, image, ports, environment, volume mounts, devices, probes, lifecycle
+//!   hooks, requests within limits, claims), init and ephemeral containers, volumes (name, exactly one complete source,
+//!   items, modes), policies, DNS, security context IDs, affinity, tolerations, topology spread, scheduling gates,
+//!   hostnames and aliases, host ports. An update may only change images, shorten the deadline, add tolerations, remove
+//!   gates, and set a negative grace period to 1.
+//! - *Deployment, ReplicaSet, StatefulSet, DaemonSet, ReplicationController*: replica counts (also in the status), a
+//!   non-empty selector that matches the template, strategies, restart policy `Always`. Selectors and most StatefulSet
+//!   fields are immutable. ControllerRevision: immutable data.
+//! - *Job, CronJob*: counts, completion modes, restart policies, an immutable template once the job has started;
+//!   schedules, time zones (syntax only), concurrency policy, name length.
+//! - *HorizontalPodAutoscaler, PodDisruptionBudget*: bounds, target, metrics by type, behavior; one bound, selector.
+//! - *Service, Endpoints, EndpointSlice*: ports (names, numbers, protocols, node ports 30000-32767), types, immutable
+//!   cluster IPs, session affinity, traffic policies, external names; addresses of each type.
+//! - *Ingress, IngressClass, NetworkPolicy*: hosts, paths, backends; an immutable controller; ports, peers, CIDRs.
+//! - *ConfigMap, Secret*: keys, 1 MiB, `immutable`; base64, an immutable type, and the keys of well-known types.
 //! - *PersistentVolume, PersistentVolumeClaim, StorageClass, VolumeAttributesClass, VolumeAttachment, CSIDriver,
-//!   CSINode*: modes, capacity, one kind of volume, which stays; size, which never shrinks to the present capacity or
-//!   below; provisioner and parameters, which stay.
-//! - *Role, ClusterRole and their bindings*: rules, subjects, `roleRef`, which stays.
-//! - *Node, Namespace, ResourceQuota, LimitRange, PriorityClass, RuntimeClass, Lease, Event*: taints, ranges,
-//!   amounts; finalizers; names of resources, scopes, which stay; order of limits; values, which stay, and system
-//!   names; handler, which stays; durations; namespaces.
+//!   CSINode*: modes, capacity, one immutable volume source; a request that never shrinks to the current capacity or
+//!   below; an immutable provisioner and parameters.
+//! - *Role, ClusterRole and their bindings*: rules, subjects, an immutable `roleRef`.
+//! - *Node, Namespace, ResourceQuota, LimitRange, PriorityClass, RuntimeClass, Lease, Event*: taints, CIDRs,
+//!   quantities; finalizers; resource names, immutable scopes; the order of limits; an immutable value, reserved names;
+//!   an immutable handler; durations; namespaces.
 //! - *CustomResourceDefinition*: see [`crate::apiextensions::crd`].
-//! - *APIService, webhook configurations, admission policies, FlowSchema, PriorityLevelConfiguration*: names made of
-//!   parts, versions, required parts, choices. Expressions are not looked into.
+//! - *APIService, webhook configurations, admission policies, FlowSchema, PriorityLevelConfiguration*: composite names,
+//!   versions, required fields, enums. CEL expressions are not validated.
 //!
-//! Any other kind: metadata only.
+//! For all other resources, only the metadata is validated.
 //!
-//! Before an update, the caller must do what upstream does: fill in the uid, the times, and the addresses and ports of
-//! a service if they are left out, and remove fields that a service of another type no longer has.
+//! Before validating an update, the caller must do what upstream does: carry over the UID, the timestamps, and a
+//! service's cluster IPs and node ports if they are omitted, and drop fields that do not apply to a service's new type.
 
 use std::borrow::Cow;
 
-use crate::apiextensions;
+use crate::conversion;
 use crate::json::Value;
 use crate::meta::status::FieldError;
-use crate::scheme::conversion;
-use crate::scheme::kind::Kind;
+use crate::scheme::api_resource::ApiResource;
 
-mod access;
-mod address;
 mod batch;
 mod checks;
 mod cluster;
 mod config;
 mod container;
 mod cron;
+mod error_list;
 mod event;
 mod extension;
+mod field;
+mod ip;
 mod labels;
 mod metadata;
 mod names;
 mod network;
-mod place;
 mod pod;
-mod report;
+mod rbac;
 mod resources;
-pub(crate) mod rows;
+pub(crate) mod rules;
 mod scheduling;
 mod service;
 mod storage;
@@ -80,103 +80,103 @@ mod volume;
 pub mod warnings;
 mod workload;
 
+pub(crate) use error_list::ErrorList;
+pub(crate) use field::Field;
 pub use names::{generate_name_base, generate_name_errors, name_errors};
 pub(crate) use names::{label_value, qualified};
-pub(crate) use place::Place;
-pub(crate) use report::Report;
 
-/// Checks a new object. Its defaults must be filled in, and its name must be made.
-pub fn created(kind: &Kind, object: &Value) -> Vec<FieldError> {
-    let mut report = Report::default();
-    let object = checked_form(kind, object);
-    let object = Place::whole(&object);
-    metadata::check(kind, &object.at("metadata"), &mut report);
-    check_kind(kind, &object, None, &mut report);
-    let mut errors = report.into_errors();
-    if let Some(custom) = &kind.custom {
-        errors.extend(apiextensions::created(custom, object.value));
-    }
-    errors
+/// Validates a new object. It must be defaulted, and its name must already be generated.
+pub(crate) fn create_errors(resource: &ApiResource, object: &Value) -> ErrorList {
+    let mut errs = ErrorList::default();
+    let object = to_validated_version(resource, object);
+    let object = Field::root(&object);
+    metadata::check(resource, &object.at("metadata"), &mut errs);
+    check_resource(resource, &object, None, &mut errs);
+    errs
 }
 
-/// Checks the names in `managedFields` that a client sends. Entries that cannot be read are no error: they are ignored.
-pub fn owners(owners: &Value) -> Vec<FieldError> {
-    let mut report = Report::default();
+/// Validates the name lengths in client-supplied `managedFields`. Malformed entries are ignored.
+pub fn validate_managed_fields(managed_fields: &Value) -> Vec<FieldError> {
+    let mut errs = ErrorList::default();
     metadata::check_managed_fields(
-        &Place::whole(owners).called("metadata.managedFields"),
-        &mut report,
+        &Field::root(managed_fields).with_path("metadata.managedFields"),
+        &mut errs,
     );
-    let mut errors = report.into_errors();
-    errors.retain(|error| error.fault == crate::meta::status::Fault::TooLong);
+    let mut errors = errs.into_errors();
+    errors.retain(|error| error.error_type == crate::meta::status::ErrorType::TooLong);
     errors
 }
 
-/// Checks the metadata of an object inside of a custom one. Its name may be missing.
-pub(crate) fn embedded(metadata: &Value) -> Vec<FieldError> {
-    let mut report = Report::default();
-    metadata::check_embedded(&Place::whole(metadata), &mut report);
-    report.into_errors()
+/// Validates the metadata of a resource embedded in a custom resource. The name is optional.
+pub(crate) fn validate_embedded_metadata(metadata: &Value) -> Vec<FieldError> {
+    let mut errs = ErrorList::default();
+    metadata::check_embedded(&Field::root(metadata), &mut errs);
+    errs.into_errors()
 }
 
-/// Checks a changed object: by the rules for new ones, and for changes that are not allowed. `subresource` is the one
-/// that was written, or empty. The caller has restored the fields that the subresource may not change.
-pub fn updated(kind: &Kind, new: &Value, old: &Value, subresource: &str) -> Vec<FieldError> {
-    let mut report = Report::default();
-    let (new, old) = (checked_form(kind, new), checked_form(kind, old));
-    let (new, old) = (Place::whole(&new), Place::whole(&old));
+/// Validates an update: applies the rules for new objects and rejects forbidden changes. `subresource` is empty for the
+/// main resource. The caller must have reset the fields that the subresource may not change.
+pub(crate) fn update_errors(
+    resource: &ApiResource,
+    new: &Value,
+    old: &Value,
+    subresource: &str,
+) -> ErrorList {
+    let mut errs = ErrorList::default();
+    let (new, old) = (
+        to_validated_version(resource, new),
+        to_validated_version(resource, old),
+    );
+    let (new, old) = (Field::root(&new), Field::root(&old));
     let (metadata, before) = (new.at("metadata"), old.at("metadata"));
-    metadata::check(kind, &metadata, &mut report);
-    metadata::check_change(kind, &metadata, &before, &mut report);
-    if kind.kind == "Pod" && kind.custom.is_none() {
-        pod::check_annotation_update(&new, &old, &mut report);
+    metadata::check(resource, &metadata, &mut errs);
+    metadata::check_update(resource, &metadata, &before, &mut errs);
+    if resource.kind == "Pod" && resource.custom.is_none() {
+        pod::check_annotation_update(&new, &old, &mut errs);
     }
     match subresource {
         "status" => {
-            let name = format!("{} status", rows::name_of(kind));
-            rows::check_object(&name, &new, Some(&old), &mut report);
+            let name = format!("{} status", rules::rule_set_name(resource));
+            rules::check_object(&name, &new, Some(&old), &mut errs);
         }
-        "binding" => rows::check("Pod binding", &new, &mut report),
-        "ephemeralcontainers" => pod::check_ephemeral_containers(&new, &old, &mut report),
-        "resize" => pod::check_resize(&new, &old, &mut report),
+        "binding" => rules::check("Pod binding", &new, &mut errs),
+        "ephemeralcontainers" => pod::check_ephemeral_containers(&new, &old, &mut errs),
+        "resize" => pod::check_resize(&new, &old, &mut errs),
         _ => {
-            let pod = if kind.kind == "Pod" {
+            let pod = if resource.kind == "Pod" {
                 "spec"
             } else {
                 "spec.template"
             };
-            report.is_pod_known = kind.custom.is_none()
-                && new.at(pod).is_there()
+            errs.skip_pod_spec = resource.custom.is_none()
+                && new.at(pod).is_set()
                 && new.at(pod).value == old.at(pod).value;
-            check_kind(kind, &new, Some(&old), &mut report);
+            check_resource(resource, &new, Some(&old), &mut errs);
         }
     }
-    let mut errors = report.into_errors();
-    if let Some(custom) = &kind.custom {
-        errors.extend(apiextensions::updated(
-            custom,
-            new.value,
-            old.value,
-            subresource,
-        ));
-    }
-    errors
+    errs
 }
 
-/// The form in which an object is checked: upstream has one for all versions of a kind. The older version of
-/// autoscalers has some parts in annotations, which would not be checked otherwise.
-fn checked_form<'a>(kind: &Kind, object: &'a Value) -> Cow<'a, Value> {
-    if kind.stored_as.is_none() || kind.group != "autoscaling" {
+/// Converts an object to the version that is validated, as upstream validates its internal version. `autoscaling/v1`
+/// keeps some fields in annotations, which would otherwise go unchecked.
+fn to_validated_version<'a>(resource: &ApiResource, object: &'a Value) -> Cow<'a, Value> {
+    if resource.stored_as.is_none() || resource.group != "autoscaling" {
         return Cow::Borrowed(object);
     }
     let mut stored = object.clone();
-    conversion::to_stored(kind, &mut stored);
+    conversion::to_stored(resource, &mut stored);
     Cow::Owned(stored)
 }
 
-fn check_kind(kind: &Kind, new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    let name = rows::name_of(kind);
-    rows::check_object(&name, new, old, report);
+fn check_resource(
+    resource: &ApiResource,
+    new: &Field<'_>,
+    old: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
+    let name = rules::rule_set_name(resource);
+    rules::check_object(&name, new, old, errs);
     if let Some(old) = old {
-        rows::check_change(&name, new, old, report);
+        rules::check_update(&name, new, old, errs);
     }
 }

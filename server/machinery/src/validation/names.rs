@@ -1,152 +1,163 @@
-//! Checks names, keys and values, with Kubernetes' error texts.
+//! Validates names, keys and values. Each function returns upstream's error messages, or none if the input is valid.
 
-use crate::scheme::kind::NameRule;
+use crate::scheme::api_resource::NameRule;
 
-/// The longest name of one part.
-const LABEL: usize = 63;
-/// The longest name of parts with dots between.
-const SUBDOMAIN: usize = 253;
-/// The longest beginning of a generated name; five characters are added.
-const GENERATED: usize = LABEL - 5;
+/// The maximum length of a DNS label.
+const MAX_LABEL_LEN: usize = 63;
+/// The maximum length of a DNS subdomain.
+const MAX_SUBDOMAIN_LEN: usize = 253;
+/// The maximum length of the prefix of a generated name, to which five characters are appended.
+const MAX_GENERATED_PREFIX_LEN: usize = MAX_LABEL_LEN - 5;
 
-const LABEL_FORM: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
-const SUBDOMAIN_FORM: &str = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*";
-const SERVICE_LABEL_FORM: &str = "[a-z]([-a-z0-9]*[a-z0-9])?";
-const KEY_FORM: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
-const VALUE_FORM: &str = "(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?";
+const LABEL_REGEX: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
+const SUBDOMAIN_REGEX: &str = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*";
+const SERVICE_LABEL_REGEX: &str = "[a-z]([-a-z0-9]*[a-z0-9])?";
+const KEY_REGEX: &str = "([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
+const VALUE_REGEX: &str = "(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?";
 
-const LABEL_WORDS: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and \
+const LABEL_MSG: &str = "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and \
      must start and end with an alphanumeric character";
-const SUBDOMAIN_WORDS: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' \
+const SUBDOMAIN_MSG: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' \
      or '.', and must start and end with an alphanumeric character";
-const SERVICE_LABEL_WORDS: &str = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start \
+const SERVICE_LABEL_MSG: &str = "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start \
      with an alphabetic character, and end with an alphanumeric character";
-const WILDCARD_WORDS: &str = "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, \
+const WILDCARD_MSG: &str = "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, \
      which must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character";
-const KEY_WORDS: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an \
+const KEY_MSG: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an \
      alphanumeric character";
-const VALUE_WORDS: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or \
+const VALUE_MSG: &str = "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or \
      '.', and must start and end with an alphanumeric character";
 
-/// What is wrong with a name of an object, in upstream's words and order; nothing if it is a good one.
+/// Validates an object name. Returns upstream's messages in upstream's order, or none if the name is valid.
 pub fn name_errors(rule: NameRule, name: &str) -> Vec<String> {
     match rule {
         NameRule::Subdomain => subdomain(name),
         NameRule::Label => label(name),
         NameRule::ServiceLabel => service_label(name),
-        NameRule::Path => path_part(name),
+        NameRule::Path => path_segment(name),
     }
 }
 
-/// What is wrong with a `generateName`. The rules are those for names, but it may end with a dash.
+/// Validates a `generateName`. The rules for names apply, except that it may end with a dash.
 pub fn generate_name_errors(rule: NameRule, prefix: &str) -> Vec<String> {
     match (rule, prefix.strip_suffix('-')) {
-        (NameRule::Path, _) => path_part(prefix)
+        (NameRule::Path, _) => path_segment(prefix)
             .into_iter()
-            .filter(|words| words.starts_with("may not contain"))
+            .filter(|message| message.starts_with("may not contain"))
             .collect(),
         (_, Some(start)) if !start.is_empty() => {
-            // Upstream puts a letter in place of the last two characters.
+            // Upstream replaces the last two characters with a letter.
             let end = start
                 .char_indices()
                 .next_back()
-                .map_or(0, |(place, _)| place);
+                .map_or(0, |(index, _)| index);
             name_errors(rule, &format!("{}a", &start[..end]))
         }
         _ => name_errors(rule, prefix),
     }
 }
 
-/// The beginning of a generated name: as much of `generateName` as fits into a label with five more characters.
+/// Truncates `generateName` so that it fits in a DNS label with five more characters.
 pub fn generate_name_base(prefix: &str) -> &str {
-    let mut end = GENERATED.min(prefix.len());
+    let mut end = MAX_GENERATED_PREFIX_LEN.min(prefix.len());
     while !prefix.is_char_boundary(end) {
         end -= 1;
     }
     &prefix[..end]
 }
 
-/// Words, examples and the form, as upstream puts them together.
-fn explained(words: &str, form: &str, examples: &[&str]) -> String {
+/// Formats a message like upstream's `RegexError`.
+fn regex_error(message: &str, regex: &str, examples: &[&str]) -> String {
     let examples: Vec<String> = examples.iter().map(|one| format!("'{one}', ")).collect();
     format!(
-        "{words} (e.g. {}regex used for validation is '{form}')",
+        "{message} (e.g. {}regex used for validation is '{regex}')",
         examples.join(" or ")
     )
 }
 
-/// Upstream's error for text that is too long.
-pub(super) fn too_long(most: usize) -> String {
-    format!("must be no more than {most} bytes")
+/// Returns upstream's message for a string that is too long.
+pub(super) fn too_long(max: usize) -> String {
+    format!("must be no more than {max} bytes")
 }
 
-fn is_small(byte: u8) -> bool {
+fn is_lower_alphanumeric(byte: u8) -> bool {
     byte.is_ascii_lowercase() || byte.is_ascii_digit()
 }
 
-fn is_label(text: &str) -> bool {
-    let bytes = text.as_bytes();
+fn is_label(value: &str) -> bool {
+    let bytes = value.as_bytes();
     let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else {
         return false;
     };
-    is_small(*first) && is_small(*last) && bytes.iter().all(|byte| is_small(*byte) || *byte == b'-')
+    is_lower_alphanumeric(*first)
+        && is_lower_alphanumeric(*last)
+        && bytes
+            .iter()
+            .all(|byte| is_lower_alphanumeric(*byte) || *byte == b'-')
 }
 
-fn is_subdomain(text: &str) -> bool {
-    text.split('.').all(is_label)
+fn is_subdomain(value: &str) -> bool {
+    value.split('.').all(is_label)
 }
 
-fn is_key(text: &str) -> bool {
-    let bytes = text.as_bytes();
+fn is_key(value: &str) -> bool {
+    let bytes = value.as_bytes();
     let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else {
         return false;
     };
-    let is_inner = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
-    first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric() && bytes.iter().all(is_inner)
+    let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
+    first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric() && bytes.iter().all(is_allowed)
 }
 
-/// An error for text that is too long, and one for text of the wrong form.
-fn errors(text: &str, most: usize, is_good: bool, words: impl FnOnce() -> String) -> Vec<String> {
-    let is_long = text.len() > most;
-    let long = is_long.then(|| too_long(most));
-    long.into_iter().chain((!is_good).then(words)).collect()
+/// Returns an error if `value` is too long, and another if it is malformed.
+fn errors(
+    value: &str,
+    max: usize,
+    is_valid: bool,
+    message: impl FnOnce() -> String,
+) -> Vec<String> {
+    let is_too_long = value.len() > max;
+    let long = is_too_long.then(|| too_long(max));
+    long.into_iter().chain((!is_valid).then(message)).collect()
 }
 
-/// DNS-1123 label.
+/// Validates a DNS-1123 label.
 pub(super) fn label(name: &str) -> Vec<String> {
-    errors(name, LABEL, is_label(name), || match is_subdomain(name) {
-        true => "must not contain dots".to_owned(),
-        false => explained(LABEL_WORDS, LABEL_FORM, &["my-name", "123-abc"]),
+    errors(name, MAX_LABEL_LEN, is_label(name), || {
+        match is_subdomain(name) {
+            true => "must not contain dots".to_owned(),
+            false => regex_error(LABEL_MSG, LABEL_REGEX, &["my-name", "123-abc"]),
+        }
     })
 }
 
-/// DNS-1123 subdomain.
+/// Validates a DNS-1123 subdomain.
 pub(super) fn subdomain(name: &str) -> Vec<String> {
-    errors(name, SUBDOMAIN, is_subdomain(name), || {
-        explained(SUBDOMAIN_WORDS, SUBDOMAIN_FORM, &["example.com"])
+    errors(name, MAX_SUBDOMAIN_LEN, is_subdomain(name), || {
+        regex_error(SUBDOMAIN_MSG, SUBDOMAIN_REGEX, &["example.com"])
     })
 }
 
-/// DNS-1123 subdomain below `*.`.
+/// Validates a wildcard DNS-1123 subdomain, which starts with `*.`.
 pub(super) fn wildcard_subdomain(name: &str) -> Vec<String> {
-    let is_good = name.strip_prefix("*.").is_some_and(is_subdomain);
-    errors(name, SUBDOMAIN, is_good, || {
-        let form = format!(r"\*\.{SUBDOMAIN_FORM}");
-        explained(WILDCARD_WORDS, &form, &["*.example.com"])
+    let is_valid = name.strip_prefix("*.").is_some_and(is_subdomain);
+    errors(name, MAX_SUBDOMAIN_LEN, is_valid, || {
+        let regex = format!(r"\*\.{SUBDOMAIN_REGEX}");
+        regex_error(WILDCARD_MSG, &regex, &["*.example.com"])
     })
 }
 
-/// DNS-1035 label.
+/// Validates a DNS-1035 label.
 pub(super) fn service_label(name: &str) -> Vec<String> {
-    let is_good = is_label(name) && name.starts_with(|first: char| first.is_ascii_lowercase());
+    let is_valid = is_label(name) && name.starts_with(|first: char| first.is_ascii_lowercase());
     let examples = ["my-name", "abc-123"];
-    errors(name, LABEL, is_good, || {
-        explained(SERVICE_LABEL_WORDS, SERVICE_LABEL_FORM, &examples)
+    errors(name, MAX_LABEL_LEN, is_valid, || {
+        regex_error(SERVICE_LABEL_MSG, SERVICE_LABEL_REGEX, &examples)
     })
 }
 
-/// One part of a path.
-pub(super) fn path_part(name: &str) -> Vec<String> {
+/// Validates a URL path segment.
+pub(super) fn path_segment(name: &str) -> Vec<String> {
     if name == "." || name == ".." {
         return vec![format!("may not be '{name}'")];
     }
@@ -154,16 +165,17 @@ pub(super) fn path_part(name: &str) -> Vec<String> {
     bad.map(|bad| format!("may not contain '{bad}'")).collect()
 }
 
-/// A qualified name: a key of labels, a finalizer, and the like.
+/// Validates a qualified name, such as a label key or a finalizer.
 pub(crate) fn qualified(key: &str) -> Vec<String> {
-    let explain = |words: &str| explained(words, KEY_FORM, &["MyName", "my.name", "123-abc"]);
+    let explain =
+        |message: &str| regex_error(message, KEY_REGEX, &["MyName", "my.name", "123-abc"]);
     let mut errors = Vec::new();
     let name = match key.split_once('/') {
         None => key,
         Some((_, name)) if name.contains('/') => {
-            let words = explain(&format!("a valid label key {KEY_WORDS}"));
+            let message = explain(&format!("a valid label key {KEY_MSG}"));
             return vec![format!(
-                "{words} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
+                "{message} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
             )];
         }
         Some(("", name)) => {
@@ -174,37 +186,40 @@ pub(crate) fn qualified(key: &str) -> Vec<String> {
             errors.extend(
                 subdomain(prefix)
                     .into_iter()
-                    .map(|words| format!("prefix part {words}")),
+                    .map(|message| format!("prefix part {message}")),
             );
             name
         }
     };
     if name.is_empty() {
         errors.push("name part must be non-empty".to_owned());
-    } else if name.len() > LABEL {
-        errors.push(format!("name part {}", too_long(LABEL)));
+    } else if name.len() > MAX_LABEL_LEN {
+        errors.push(format!("name part {}", too_long(MAX_LABEL_LEN)));
     }
     if !is_key(name) {
-        errors.push(explain(&format!("name part {KEY_WORDS}")));
+        errors.push(explain(&format!("name part {KEY_MSG}")));
     }
     errors
 }
 
-/// A value of a label.
+/// Validates a label value.
 pub(crate) fn label_value(value: &str) -> Vec<String> {
-    errors(value, LABEL, value.is_empty() || is_key(value), || {
-        explained(VALUE_WORDS, VALUE_FORM, &["MyValue", "my_value", "12345"])
-    })
+    errors(
+        value,
+        MAX_LABEL_LEN,
+        value.is_empty() || is_key(value),
+        || regex_error(VALUE_MSG, VALUE_REGEX, &["MyValue", "my_value", "12345"]),
+    )
 }
 
-/// A key of a ConfigMap or Secret.
+/// Validates a ConfigMap or Secret key.
 pub(super) fn config_key(key: &str) -> Vec<String> {
-    let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let is_good = !key.is_empty() && key.bytes().all(is_inner);
-    let mut errors = errors(key, SUBDOMAIN, is_good, || {
-        let words = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'";
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_valid = !key.is_empty() && key.bytes().all(is_allowed);
+    let mut errors = errors(key, MAX_SUBDOMAIN_LEN, is_valid, || {
+        let message = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'";
         let examples = ["key.name", "KEY_NAME", "key-name"];
-        explained(words, "[-._a-zA-Z0-9]+", &examples)
+        regex_error(message, "[-._a-zA-Z0-9]+", &examples)
     });
     match key {
         "." => errors.push("must not be '.'".to_owned()),
@@ -215,8 +230,8 @@ pub(super) fn config_key(key: &str) -> Vec<String> {
     errors
 }
 
-/// A variable of the environment: anything that can be printed, but `=`.
-pub(super) fn variable(name: &str) -> Vec<String> {
+/// Validates an environment variable name: printable ASCII except `=`.
+pub(super) fn env_var(name: &str) -> Vec<String> {
     let mut errors = Vec::new();
     if name.is_empty() {
         errors.push("environment variable name must be non-empty".to_owned());
@@ -225,45 +240,49 @@ pub(super) fn variable(name: &str) -> Vec<String> {
         .bytes()
         .any(|byte| !(b' '..=b'~').contains(&byte) || byte == b'=')
     {
-        let words = "a valid environment variable name must consist only of printable ASCII characters other than '='";
-        errors.push(words.to_owned());
+        let message = "a valid environment variable name must consist only of printable ASCII characters other than '='";
+        errors.push(message.to_owned());
     }
     errors
 }
 
-/// A name of a port, by the rules for registered names of services.
+/// Validates a port name as an IANA service name.
 pub(super) fn port_name(name: &str) -> Vec<String> {
-    let is_made_of = |name: &str| name.bytes().all(|byte| is_small(byte) || byte == b'-');
-    let mut errors = errors(name, 15, !name.is_empty() && is_made_of(name), || {
+    let has_valid_chars = |name: &str| {
+        name.bytes()
+            .all(|byte| is_lower_alphanumeric(byte) || byte == b'-')
+    };
+    let mut errors = errors(name, 15, !name.is_empty() && has_valid_chars(name), || {
         "must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)".to_owned()
     });
-    let mut refuse = |is_bad: bool, words: &str| errors.extend(is_bad.then(|| words.to_owned()));
+    let mut reject_if =
+        |is_bad: bool, message: &str| errors.extend(is_bad.then(|| message.to_owned()));
     let has_letter = name.bytes().any(|byte| byte.is_ascii_lowercase());
-    let has_end = name.starts_with('-') || name.ends_with('-');
-    refuse(!has_letter, "must contain at least one letter (a-z)");
-    refuse(name.contains("--"), "must not contain consecutive hyphens");
-    refuse(has_end, "must not begin or end with a hyphen");
+    let has_outer_hyphen = name.starts_with('-') || name.ends_with('-');
+    reject_if(!has_letter, "must contain at least one letter (a-z)");
+    reject_if(name.contains("--"), "must not contain consecutive hyphens");
+    reject_if(has_outer_hyphen, "must not begin or end with a hyphen");
     errors
 }
 
-/// A percentage.
-pub(super) fn percent(text: &str) -> Vec<String> {
-    let digits = text.strip_suffix('%').unwrap_or_default();
+/// Validates a percentage.
+pub(super) fn percent(value: &str) -> Vec<String> {
+    let digits = value.strip_suffix('%').unwrap_or_default();
     if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Vec::new();
     }
-    let words = "a valid percent string must be a numeric string followed by an ending '%'";
-    vec![explained(words, "[0-9]+%", &["1%", "93%"])]
+    let message = "a valid percent string must be a numeric string followed by an ending '%'";
+    vec![regex_error(message, "[0-9]+%", &["1%", "93%"])]
 }
 
-/// A name of a header of HTTP.
+/// Validates an HTTP header name.
 pub(super) fn header(name: &str) -> Vec<String> {
-    let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    if !name.is_empty() && name.bytes().all(is_inner) {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    if !name.is_empty() && name.bytes().all(is_allowed) {
         return Vec::new();
     }
-    let words = "a valid HTTP header must consist of alphanumeric characters or '-'";
-    vec![explained(words, "[-A-Za-z0-9]+", &["X-Header-Name"])]
+    let message = "a valid HTTP header must consist of alphanumeric characters or '-'";
+    vec![regex_error(message, "[-A-Za-z0-9]+", &["X-Header-Name"])]
 }
 
 #[cfg(test)]
@@ -381,8 +400,8 @@ mod tests {
         assert!(!config_key("a b").is_empty());
         assert_eq!(config_key(".."), ["must not be '..'"]);
         assert_eq!(config_key("..a"), ["must not start with '..'"]);
-        assert!(variable("A b").is_empty());
-        assert!(!variable("A=b").is_empty());
+        assert!(env_var("A b").is_empty());
+        assert!(!env_var("A=b").is_empty());
         assert!(port_name("http-1").is_empty());
         assert_eq!(port_name("80"), ["must contain at least one letter (a-z)"]);
         assert_eq!(port_name("a--b"), ["must not contain consecutive hyphens"]);

@@ -1,148 +1,148 @@
-//! Rules for Ingresses, their classes, and NetworkPolicies that are code.
+//! Checks for Ingresses, IngressClasses and NetworkPolicies.
 
-use super::place::Place;
-use super::report::Report;
-use super::{address, names};
+use super::error_list::ErrorList;
+use super::field::Field;
+use super::{ip, names};
 use crate::json::json;
-use crate::scheme::kind::NameRule;
+use crate::scheme::api_resource::NameRule;
 
-/// The longest name of a controller.
-const CONTROLLER: usize = 250;
+/// The maximum length of an IngressClass controller name.
+const MAX_CONTROLLER_LEN: usize = 250;
 
-/// The error for an Ingress without rules.
-pub(super) fn refuse_empty(spec: &Place<'_>, report: &mut Report) {
+/// Reports an Ingress that has neither rules nor a default backend.
+pub(super) fn reject_empty_ingress(spec: &Field<'_>, errs: &mut ErrorList) {
     let detail = "either `defaultBackend` or `rules` must be specified";
-    report.invalid_value(spec, spec.at("rules").value.clone(), detail);
+    errs.invalid_value(spec, spec.at("rules").value.clone(), detail);
 }
 
-/// Checks the name of a host that requests are for.
-pub(super) fn check_ingress_host(host: &Place<'_>, report: &mut Report) {
-    if address::is_address(host.text()) {
-        report.invalid(host, "must be a DNS name, not an IP address");
+/// Checks the host of an ingress rule.
+pub(super) fn check_ingress_host(host: &Field<'_>, errs: &mut ErrorList) {
+    if ip::is_address(host.as_str()) {
+        errs.invalid(host, "must be a DNS name, not an IP address");
     }
-    check_host(host, report);
+    check_host(host, errs);
 }
 
-/// Checks the name of a host or, with `*`, of many.
-pub(super) fn check_host(host: &Place<'_>, report: &mut Report) {
-    let errors = match host.text().contains('*') {
-        true => names::wildcard_subdomain(host.text()),
-        false => names::subdomain(host.text()),
+/// Checks a hostname, which may be a wildcard.
+pub(super) fn check_host(host: &Field<'_>, errs: &mut ErrorList) {
+    let errors = match host.as_str().contains('*') {
+        true => names::wildcard_subdomain(host.as_str()),
+        false => names::subdomain(host.as_str()),
     };
-    report.invalid_each(host, errors);
+    errs.invalid_each(host, errors);
 }
 
-/// Checks a path that is compared with that of a request.
-pub(super) fn check_path(path: &Place<'_>, report: &mut Report) {
-    if !path.text().starts_with('/') {
-        report.invalid_text(path, "must be an absolute path");
+/// Checks an `Exact` or `Prefix` path.
+pub(super) fn check_path(path: &Field<'_>, errs: &mut ErrorList) {
+    if !path.as_str().starts_with('/') {
+        errs.invalid_str(path, "must be an absolute path");
     }
     for part in ["//", "/./", "/../", "%2f", "%2F"] {
-        if path.text().contains(part) {
-            report.invalid_text(path, format!("must not contain '{part}'"));
+        if path.as_str().contains(part) {
+            errs.invalid_str(path, format!("must not contain '{part}'"));
         }
     }
     for end in ["/..", "/."] {
-        if path.text().ends_with(end) {
-            report.invalid_text(path, format!("cannot end with '{end}'"));
+        if path.as_str().ends_with(end) {
+            errs.invalid_str(path, format!("cannot end with '{end}'"));
         }
     }
 }
 
-/// Checks where requests go: to a port of a service, or to another object.
-pub(super) fn check_backend(backend: &Place<'_>, report: &mut Report) {
+/// Checks an ingress backend: a service port or a resource reference.
+pub(super) fn check_backend(backend: &Field<'_>, errs: &mut ErrorList) {
     let (service, resource) = (backend.at("service"), backend.at("resource"));
-    match (service.is_there(), resource.is_there()) {
+    match (service.is_set(), resource.is_set()) {
         (true, true) => {
             let detail = "cannot set both resource and service backends";
-            return report.invalid_value(backend, json!(""), detail);
+            return errs.invalid_value(backend, json!(""), detail);
         }
         (false, true) => {
-            report.check_there(&resource.at("kind"));
-            return report.check_there(&resource.at("name"));
+            errs.check_required(&resource.at("kind"));
+            return errs.check_required(&resource.at("name"));
         }
         (false, false) => {
-            return report.required(backend, "resource or service backend is required");
+            return errs.required(backend, "resource or service backend is required");
         }
         (true, false) => {}
     }
-    report.check_needed_name(&service.at("name"), NameRule::ServiceLabel);
+    errs.check_required_name(&service.at("name"), NameRule::ServiceLabel);
     let (name, number) = (service.at("port.name"), service.at("port.number"));
-    let has_number = number.number().unwrap_or_default() != 0;
+    let has_number = number.as_i64().unwrap_or_default() != 0;
     match (name.is_empty(), has_number) {
         (false, true) => {
             let detail = "cannot set both port name & port number";
-            report.invalid_value(backend, json!(""), detail);
+            errs.invalid_value(backend, json!(""), detail);
         }
-        (false, false) => report.invalid_each(&name, names::port_name(name.text())),
-        (true, true) => report.check_port(&number),
-        (true, false) => report.required(backend, "port name or number is required"),
+        (false, false) => errs.invalid_each(&name, names::port_name(name.as_str())),
+        (true, true) => errs.check_port(&number),
+        (true, false) => errs.required(backend, "port name or number is required"),
     }
 }
 
-/// Checks a name such as `acme.io/foo`.
-pub(super) fn check_controller(place: &Place<'_>, report: &mut Report) {
-    if place.len() > CONTROLLER {
-        report.too_long(place, CONTROLLER);
+/// Checks a domain-prefixed path such as `acme.io/foo`.
+pub(super) fn check_controller(field: &Field<'_>, errs: &mut ErrorList) {
+    if field.len() > MAX_CONTROLLER_LEN {
+        errs.too_long(field, MAX_CONTROLLER_LEN);
     }
-    match place.text().split_once('/') {
+    match field.as_str().split_once('/') {
         Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
             for detail in names::subdomain(domain) {
-                report.invalid_value(place, json!(domain), detail);
+                errs.invalid_value(field, json!(domain), detail);
             }
-            let is_inner =
+            let is_allowed =
                 |byte: u8| byte.is_ascii_alphanumeric() || br"/-._~%!$&'()*+,;=:".contains(&byte);
-            if !path.bytes().all(is_inner) {
+            if !path.bytes().all(is_allowed) {
                 let detail = r"Invalid path (regex used for validation is '[A-Za-z0-9/\-._~%!$&'()*+,;=:]+')";
-                report.invalid_value(place, json!(path), detail);
+                errs.invalid_value(field, json!(path), detail);
             }
         }
         _ => {
             let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
-            report.invalid_text(place, detail);
+            errs.invalid_str(field, detail);
         }
     }
 }
 
-/// Checks which directions a policy is for.
-pub(super) fn check_policy_types(types: &Place<'_>, report: &mut Report) {
+/// Checks the `policyTypes` of a NetworkPolicy.
+pub(super) fn check_policy_types(types: &Field<'_>, errs: &mut ErrorList) {
     if types.len() > 2 {
-        return report.invalid(types, "may not specify more than two policyTypes");
+        return errs.invalid(types, "may not specify more than two policyTypes");
     }
     for kind in types.items() {
-        report.check_choice(&kind, &["Ingress", "Egress"]);
+        errs.check_enum(&kind, &["Ingress", "Egress"]);
     }
 }
 
-/// Checks the port of a policy, or its range of ports.
-pub(super) fn check_policy_port(port: &Place<'_>, report: &mut Report) {
+/// Checks the port or port range of a NetworkPolicy.
+pub(super) fn check_policy_port(port: &Field<'_>, errs: &mut ErrorList) {
     let (number, end) = (port.at("port"), port.at("endPort"));
-    if number.value.is_string() && end.is_there() {
-        report.invalid(&end, "may not be specified when `port` is non-numeric");
+    if number.value.is_string() && end.is_set() {
+        errs.invalid(&end, "may not be specified when `port` is non-numeric");
     }
-    report.check_port_or_name(&number);
-    if let (Some(first), Some(last)) = (number.number(), end.number()) {
+    errs.check_port_or_name(&number);
+    if let (Some(first), Some(last)) = (number.as_i64(), end.as_i64()) {
         if last < first {
-            report.invalid(&end, "must be greater than or equal to `port`");
+            errs.invalid(&end, "must be greater than or equal to `port`");
         }
-        report.check_port(&end);
+        errs.check_port(&end);
     }
 }
 
-/// Checks a range of addresses, and those that it leaves out.
-pub(super) fn check_block(block: &Place<'_>, report: &mut Report) {
+/// Checks an `ipBlock` and its exceptions.
+pub(super) fn check_block(block: &Field<'_>, errs: &mut ErrorList) {
     let range = block.at("cidr");
     if range.is_empty() {
-        return report.required(&range, "");
+        return errs.required(&range, "");
     }
-    let Some(range) = address::check_range(&range, report) else {
+    let Some(range) = ip::validate_cidr(&range, errs) else {
         return;
     };
     for except in block.at("except").items() {
-        if let Some(part) = address::check_range(&except, report)
-            && !range.has_within(part)
+        if let Some(part) = ip::validate_cidr(&except, errs)
+            && !range.strictly_contains(part)
         {
-            report.invalid(&except, "must be a strict subset of `cidr`");
+            errs.invalid(&except, "must be a strict subset of `cidr`");
         }
     }
 }

@@ -1,122 +1,120 @@
-//! Rules for pods and templates of pods that are code, and the little of a pod that may change.
+//! Checks for pods, pod templates and pod updates.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use super::container::{self, Pod};
-use super::place::{Place, difference, is_same};
-use super::report::Report;
-use super::{labels, names, rows, volume};
-use crate::auth::node_authorizer::MIRROR;
+use super::container::{self, PodContext};
+use super::error_list::ErrorList;
+use super::field::{Field, diff, semantic_eq};
+use super::{labels, names, rules, volume};
 use crate::json::Value;
+use crate::meta::MIRROR_POD_ANNOTATION;
 use crate::resource::list;
 
-/// The seconds that containers have to end by default.
-const GRACE: i64 = 30;
+const DEFAULT_GRACE_PERIOD_SECONDS: i64 = 30;
 
-/// The most seconds a pod may be active.
-const MOST_ACTIVE: i64 = i32::MAX as i64;
+const MAX_ACTIVE_DEADLINE_SECONDS: i64 = i32::MAX as i64;
 
-/// The fields of a pod that may change.
-const CHANGEABLE: &str = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
+/// The mutable pod fields, as listed in upstream's message.
+const MUTABLE_FIELDS: &str = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
      `spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be \
      set to 1 if it was previously negative)";
 
 const ONLY_CPU_AND_MEMORY: &str = "only cpu and memory resources are mutable";
 
-/// Rules for pods.
-pub(super) fn check(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    if report.is_pod_known {
+/// Checks a pod.
+pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    if errs.skip_pod_spec {
         return;
     }
     let spec = new.at("spec");
-    check_spec(&spec, report);
+    check_spec(&spec, errs);
     for kind in ["containers", "initContainers", "ephemeralContainers"] {
         for container in spec.at(kind).items() {
             let image = container.at("image");
-            if image.text() != image.text().trim() {
-                report.invalid_text(&image, "must not have leading or trailing whitespace");
+            if image.as_str() != image.as_str().trim() {
+                errs.invalid_str(&image, "must not have leading or trailing whitespace");
             }
         }
     }
     match old {
-        Some(old) => check_change(&spec, &old.at("spec"), report),
+        Some(old) => check_update(&spec, &old.at("spec"), errs),
         None => {
-            check_annotations(new, report);
+            check_annotations(new, errs);
             let (gates, ephemeral) = (spec.at("schedulingGates"), spec.at("ephemeralContainers"));
             if !ephemeral.is_empty() {
-                report.forbidden(&ephemeral, "cannot be set on create");
+                errs.forbidden(&ephemeral, "cannot be set on create");
             }
             if !spec.at("nodeName").is_empty() && !gates.is_empty() {
                 let detail = "cannot be set until all schedulingGates have been cleared";
-                report.forbidden(&spec.at("nodeName"), detail);
+                errs.forbidden(&spec.at("nodeName"), detail);
             }
         }
     }
 }
 
-/// Rules for a template of pods in another object.
-pub(super) fn check_template(template: &Place<'_>, report: &mut Report) {
-    if report.is_pod_known {
+/// Checks a pod template.
+pub(super) fn check_template(template: &Field<'_>, errs: &mut ErrorList) {
+    if errs.skip_pod_spec {
         return;
     }
-    check_metadata(template, report);
-    check_spec(&template.at("spec"), report);
+    check_metadata(template, errs);
+    check_spec(&template.at("spec"), errs);
     let ephemeral = template.at("spec.ephemeralContainers");
     if !ephemeral.is_empty() {
         let detail = "ephemeral containers not allowed in pod template";
-        report.forbidden(&ephemeral, detail);
+        errs.forbidden(&ephemeral, detail);
     }
 }
 
-/// Checks labels and annotations of a template. These errors leave out `metadata`, as upstream's do.
-pub(super) fn check_metadata(template: &Place<'_>, report: &mut Report) {
+/// Checks the labels and annotations of a template. Like upstream, omits `metadata` from the paths.
+pub(super) fn check_metadata(template: &Field<'_>, errs: &mut ErrorList) {
     let metadata = template.at("metadata");
     let field = |name: &str| {
         metadata
             .at(name)
-            .called(format!("{}.{name}", template.path))
+            .with_path(format!("{}.{name}", template.path))
     };
-    labels::check(&field("labels"), report);
-    labels::check_annotations(&field("annotations"), report);
-    check_seccomp_annotations(&field("annotations"), report);
+    labels::check(&field("labels"), errs);
+    labels::check_annotations(&field("annotations"), errs);
+    check_seccomp_annotations(&field("annotations"), errs);
 }
 
 /// Checks the annotations of a pod that the kubelet acts on.
-fn check_annotations(pod: &Place<'_>, report: &mut Report) {
+fn check_annotations(pod: &Field<'_>, errs: &mut ErrorList) {
     let annotations = pod.at("metadata.annotations");
-    let mirror = annotations.key(MIRROR);
-    if mirror.is_there() && pod.at("spec.nodeName").is_empty() {
-        report.invalid(
+    let mirror = annotations.key(MIRROR_POD_ANNOTATION);
+    if mirror.is_set() && pod.at("spec.nodeName").is_empty() {
+        errs.invalid(
             &mirror,
             "must set spec.nodeName if mirror pod annotation is set",
         );
     }
-    check_seccomp_annotations(&annotations, report);
+    check_seccomp_annotations(&annotations, errs);
 }
 
-fn check_seccomp_annotations(annotations: &Place<'_>, report: &mut Report) {
+fn check_seccomp_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
     for (key, profile) in annotations.entries() {
         if key != "seccomp.security.alpha.kubernetes.io/pod"
             && !key.starts_with("container.seccomp.security.alpha.kubernetes.io/")
         {
             continue;
         }
-        let profile = profile.called(format!("{}.{key}", annotations.path));
-        match profile.text() {
+        let profile = profile.with_path(format!("{}.{key}", annotations.path));
+        match profile.as_str() {
             "runtime/default" | "docker/default" | "unconfined" => {}
-            text => match text.strip_prefix("localhost/") {
+            value => match value.strip_prefix("localhost/") {
                 Some(path) => {
                     let path = Value::from(path);
-                    volume::check_descending(&Place::whole(&path).called(&profile.path), report);
+                    volume::check_descending(&Field::root(&path).with_path(&profile.path), errs);
                 }
-                None => report.invalid(&profile, "must be a valid seccomp profile"),
+                None => errs.invalid(&profile, "must be a valid seccomp profile"),
             },
         }
     }
 }
 
 /// The mirror pod and AppArmor annotations are immutable, through every subresource.
-pub(super) fn check_annotation_update(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
+pub(super) fn check_annotation_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
     let (annotations, before) = (
         new.at("metadata.annotations"),
         old.at("metadata.annotations"),
@@ -125,7 +123,7 @@ pub(super) fn check_annotation_update(new: &Place<'_>, old: &Place<'_>, report: 
         return;
     }
     let immutable = |key: &str| match key {
-        MIRROR => Some("mirror pod annotation"),
+        MIRROR_POD_ANNOTATION => Some("mirror pod annotation"),
         _ if key.starts_with("container.apparmor.security.beta.kubernetes.io/") => {
             Some("AppArmor annotations")
         }
@@ -133,70 +131,70 @@ pub(super) fn check_annotation_update(new: &Place<'_>, old: &Place<'_>, report: 
     };
     for (key, value) in before.entries() {
         if let Some(what) = immutable(key).filter(|_| annotations.key(key).value != value.value) {
-            report.forbidden(&value, format!("may not remove or update {what}"));
+            errs.forbidden(&value, format!("may not remove or update {what}"));
         }
     }
     for (key, value) in annotations.entries() {
-        if let Some(what) = immutable(key).filter(|_| !before.key(key).is_there()) {
-            report.forbidden(&value, format!("may not add {what}"));
+        if let Some(what) = immutable(key).filter(|_| !before.key(key).is_set()) {
+            errs.forbidden(&value, format!("may not add {what}"));
         }
     }
-    check_annotations(new, report);
+    check_annotations(new, errs);
 }
 
-/// Rules for the `ephemeralcontainers` subresource: containers can only be added.
-pub(super) fn check_ephemeral_containers(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
+/// Checks an update to the `ephemeralcontainers` subresource: containers can only be added.
+pub(super) fn check_ephemeral_containers(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
     if is_mirror(old) {
-        return report.forbidden(new, "static pods do not support ephemeral containers");
+        return errs.forbidden(new, "static pods do not support ephemeral containers");
     }
-    check(new, Some(new), report);
+    check(new, Some(new), errs);
     let containers = new.at("spec.ephemeralContainers");
     let by_name: HashMap<&str, &Value> = containers
         .items()
-        .map(|container| (container.at("name").text(), container.value))
+        .map(|container| (container.at("name").as_str(), container.value))
         .collect();
     for before in old.at("spec.ephemeralContainers").items() {
-        let name = before.at("name").text();
+        let name = before.at("name").as_str();
         let what = match by_name.get(name) {
             None => "removed",
-            Some(now) if !is_same(now, before.value) => "changed",
+            Some(now) if !semantic_eq(now, before.value) => "changed",
             Some(_) => continue,
         };
-        report.forbidden(
+        errs.forbidden(
             &containers,
             format!("existing ephemeral containers {name:?} may not be {what}\n"),
         );
     }
 }
 
-/// Rules for the `resize` subresource: only the CPU and memory of existing containers, or of the pod, can change.
-pub(super) fn check_resize(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
+/// Checks an update to the `resize` subresource: only the CPU and memory of existing containers or the pod can change.
+pub(super) fn check_resize(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
     if is_mirror(old) {
-        return report.forbidden(new, "static pods cannot be resized");
+        return errs.forbidden(new, "static pods cannot be resized");
     }
-    if old.at("spec.os.name").text() == "windows" {
-        return report.forbidden(new, "windows pods cannot be resized");
+    if old.at("spec.os.name").as_str() == "windows" {
+        return errs.forbidden(new, "windows pods cannot be resized");
     }
-    check(new, Some(new), report);
+    check(new, Some(new), errs);
     let (spec, before) = (new.at("spec"), old.at("spec"));
     if list::qos_class(spec.value) != list::qos_class(before.value) {
         let class = old.at("status.qosClass").value.clone();
-        report.invalid_value(
+        errs.invalid_value(
             &spec,
             class,
             "Pod QOS Class may not change as a result of resizing",
         );
     }
     let mut statuses = old.at("status.containerStatuses").items();
-    let running = statuses.find(|status| status.at("state.running").is_there());
-    if running.is_some_and(|status| !status.at("resources").is_there()) {
-        report.forbidden(&spec, "Pod running on node without support for resize");
+    let running = statuses.find(|status| status.at("state.running").is_set());
+    if running.is_some_and(|status| !status.at("resources").is_set()) {
+        errs.forbidden(&spec, "Pod running on node without support for resize");
     }
-    check_resized_resources(&spec, &before, &spec, report);
+    check_resized_resources(&spec, &before, &spec, errs);
     for list in ["containers", "initContainers"] {
         let (containers, before) = (spec.at(list), before.at(list));
         if containers.len() != before.len() {
-            report.forbidden(
+            errs.forbidden(
                 &containers,
                 format!("{list} may not be added or removed on resize"),
             );
@@ -205,234 +203,243 @@ pub(super) fn check_resize(new: &Place<'_>, old: &Place<'_>, report: &mut Report
         for (container, before) in containers.items().zip(before.items()) {
             let name = container.at("name");
             if name.value != before.at("name").value {
-                report.forbidden(
+                errs.forbidden(
                     &name,
                     format!("{list} may not be renamed or reordered on resize"),
                 );
                 continue;
             }
-            let blamed = if list == "containers" {
+            let error_field = if list == "containers" {
                 &spec
             } else {
                 &container
             };
-            check_resized_resources(&container, &before, blamed, report);
-            if !is_same(
+            check_resized_resources(&container, &before, error_field, errs);
+            if !semantic_eq(
                 container.at("resizePolicy").value,
                 before.at("resizePolicy").value,
             ) {
-                report.forbidden(blamed, ONLY_CPU_AND_MEMORY);
+                errs.forbidden(error_field, ONLY_CPU_AND_MEMORY);
             }
         }
     }
 }
 
-/// Compares the `resources` of two containers or pod specs. Upstream reports changes of other resources at `blamed`.
+/// Compares the `resources` of two containers or pod specs. Upstream reports changes to other resources on
+/// `error_field`.
 fn check_resized_resources(
-    new: &Place<'_>,
-    old: &Place<'_>,
-    blamed: &Place<'_>,
-    report: &mut Report,
+    new: &Field<'_>,
+    old: &Field<'_>,
+    error_field: &Field<'_>,
+    errs: &mut ErrorList,
 ) {
     let (resources, before) = (new.at("resources"), old.at("resources"));
-    let mut is_other_changed = !is_same(resources.at("claims").value, before.at("claims").value);
+    let mut is_other_changed =
+        !semantic_eq(resources.at("claims").value, before.at("claims").value);
     for list in ["requests", "limits"] {
         let (now, before) = (resources.at(list), before.at(list));
-        if before.entries().any(|(name, _)| !now.key(name).is_there()) {
-            report.forbidden(&now, format!("resource {list} cannot be removed"));
+        if before.entries().any(|(name, _)| !now.key(name).is_set()) {
+            errs.forbidden(&now, format!("resource {list} cannot be removed"));
         }
-        let others = |list: &Place<'_>| {
-            let mut quantities = list::read(list.value);
+        let others = |list: &Field<'_>| {
+            let mut quantities = list::from_value(list.value);
             quantities.retain(|name, _| name != "cpu" && name != "memory");
             quantities
         };
         is_other_changed |= others(&now) != others(&before);
     }
     if is_other_changed {
-        report.forbidden(blamed, ONLY_CPU_AND_MEMORY);
+        errs.forbidden(error_field, ONLY_CPU_AND_MEMORY);
     }
 }
 
-fn is_mirror(pod: &Place<'_>) -> bool {
-    pod.at("metadata.annotations").key(MIRROR).is_there()
+fn is_mirror(pod: &Field<'_>) -> bool {
+    pod.at("metadata.annotations")
+        .key(MIRROR_POD_ANNOTATION)
+        .is_set()
 }
 
-/// Checks the name of a sysctl. The kubelet makes a path below `/proc/sys` of it.
-pub(super) fn check_sysctl_name(name: &Place<'_>, report: &mut Report) {
+/// Checks the name of a sysctl, which the kubelet turns into a path under `/proc/sys`.
+pub(super) fn check_sysctl_name(name: &Field<'_>, errs: &mut ErrorList) {
     const MAX_LENGTH: usize = 253;
     const SEGMENT: &str = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
-    let is_alphanumeric = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
+    let is_alphanumeric = |ch: char| ch.is_ascii_lowercase() || ch.is_ascii_digit();
     let is_segment = |segment: &str| {
         segment.starts_with(is_alphanumeric)
             && segment.ends_with(is_alphanumeric)
             && segment
                 .chars()
-                .all(|letter| is_alphanumeric(letter) || "-_".contains(letter))
+                .all(|ch| is_alphanumeric(ch) || "-_".contains(ch))
     };
-    if name.len() > MAX_LENGTH || !name.text().split(['.', '/']).all(is_segment) {
+    if name.len() > MAX_LENGTH || !name.as_str().split(['.', '/']).all(is_segment) {
         let detail = format!(
             "must have at most {MAX_LENGTH} characters and match regex ^({SEGMENT}[\\./])*{SEGMENT}$"
         );
-        report.invalid_text(name, detail);
+        errs.invalid_str(name, detail);
     }
 }
 
-fn check_spec(spec: &Place<'_>, report: &mut Report) {
+fn check_spec(spec: &Field<'_>, errs: &mut ErrorList) {
     let (volumes, claims) = (spec.at("volumes"), spec.at("resourceClaims"));
-    let volume_names = volume::check_all(&volumes, report);
-    report.check_unique_names(&claims);
+    let volume_names = volume::check_all(&volumes, errs);
+    errs.check_unique_names(&claims);
     for claim in claims.items() {
-        rows::check("PodResourceClaim", &claim, report);
+        rules::check("PodResourceClaim", &claim, errs);
     }
-    let names = claims.items().map(|claim| claim.at("name").text());
+    let names = claims.items().map(|claim| claim.at("name").as_str());
     let claims: BTreeSet<&str> = names.collect();
-    let of_claims = volumes.items().filter(|volume| {
+    let claim_volumes = volumes.items().filter(|volume| {
         let mut kinds = ["persistentVolumeClaim", "ephemeral"].iter();
-        kinds.any(|kind| volume.at(kind).is_there())
+        kinds.any(|kind| volume.at(kind).is_set())
     });
-    let grace = spec.at("terminationGracePeriodSeconds").number();
-    let pod = Pod {
-        claim_volumes: of_claims.map(|volume| volume.at("name").text()).collect(),
+    let grace_period = spec.at("terminationGracePeriodSeconds").as_i64();
+    let pod = PodContext {
+        claim_volumes: claim_volumes
+            .map(|volume| volume.at("name").as_str())
+            .collect(),
         volume_names,
         unknown_claim: container::unknown_claim(&claims),
         claims,
-        grace: grace.unwrap_or(GRACE),
+        grace_period: grace_period.unwrap_or(DEFAULT_GRACE_PERIOD_SECONDS),
     };
-    container::check_all(spec, &pod, report);
-    rows::check("PodSpec", spec, report);
+    container::check_all(spec, &pod, errs);
+    rules::check("PodSpec", spec, errs);
 }
 
-/// If a pod uses the network of its host, a port of the host is the port of the container.
-pub(super) fn check_host_network(spec: &Place<'_>, report: &mut Report) {
+/// Checks that host ports equal container ports in a pod that uses the host network.
+pub(super) fn check_host_network(spec: &Field<'_>, errs: &mut ErrorList) {
     let containers = spec.at("containers").items();
     for port in containers.flat_map(|container| container.at("ports").items()) {
         let (host, inner) = (port.at("hostPort"), port.at("containerPort"));
-        if host.number().is_some_and(|number| number != 0) && host.number() != inner.number() {
+        if host.as_i64().is_some_and(|number| number != 0) && host.as_i64() != inner.as_i64() {
             let detail = "must match `containerPort` when `hostNetwork` is true";
-            report.invalid(&host, detail);
+            errs.invalid(&host, detail);
         }
     }
 }
 
-/// Checks how a pod finds names.
-pub(super) fn check_dns(spec: &Place<'_>, report: &mut Report) {
+/// Checks the DNS policy and configuration.
+pub(super) fn check_dns(spec: &Field<'_>, errs: &mut ErrorList) {
     let config = spec.at("dnsConfig");
-    if spec.at("dnsPolicy").text() == "None" {
-        if !config.is_there() {
-            return report.required(&config, "must provide `dnsConfig` when `dnsPolicy` is None");
+    if spec.at("dnsPolicy").as_str() == "None" {
+        if !config.is_set() {
+            return errs.required(&config, "must provide `dnsConfig` when `dnsPolicy` is None");
         }
         if config.at("nameservers").is_empty() {
             let detail = "must provide at least one DNS nameserver when `dnsPolicy` is None";
-            return report.required(&config.at("nameservers"), detail);
+            return errs.required(&config.at("nameservers"), detail);
         }
     }
-    rows::check("PodDNSConfig", &config, report);
+    rules::check("PodDNSConfig", &config, errs);
 }
 
-/// Checks that there are not too many letters in the list of domains.
-pub(super) fn check_searches(searches: &Place<'_>, report: &mut Report) {
-    if searches.texts().join(" ").len() > 2048 {
+/// Checks the total length of the DNS search list.
+pub(super) fn check_searches(searches: &Field<'_>, errs: &mut ErrorList) {
+    if searches.strings().join(" ").len() > 2048 {
         let detail =
             "must not have more than 2048 characters (including spaces) in the search list";
-        report.invalid(searches, detail);
+        errs.invalid(searches, detail);
     }
 }
 
-/// Checks the names of what a pod waits for.
-pub(super) fn check_gates(gates: &Place<'_>, report: &mut Report) {
-    let mut known = HashSet::new();
+/// Checks the names of scheduling gates.
+pub(super) fn check_gates(gates: &Field<'_>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
     for gate in gates.items() {
-        let name = gate.at("name").called(&gate.path);
-        report.invalid_each(&name, names::qualified(name.text()));
-        if !known.insert(name.text()) {
-            report.duplicate(&name);
+        let name = gate.at("name").with_path(&gate.path);
+        errs.invalid_each(&name, names::qualified(name.as_str()));
+        if !seen.insert(name.as_str()) {
+            errs.duplicate(&name);
         }
     }
 }
 
-/// Checks that only fields that upstream lists have changed in a pod's spec.
-fn check_change(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
+/// Checks that only mutable fields of a pod spec have changed.
+fn check_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
     let mut allowed = new.value.clone();
     for kind in ["containers", "initContainers"] {
-        let (news, olds) = (new.at(kind), old.at(kind));
-        if news.len() != olds.len() {
+        let (new_containers, old_containers) = (new.at(kind), old.at(kind));
+        if new_containers.len() != old_containers.len() {
             let detail = format!("pod updates may not add or remove {kind}");
-            return report.forbidden(&news, detail);
+            return errs.forbidden(&new_containers, detail);
         }
-        for (place, container) in olds.items().enumerate() {
-            if let Some(changed) = allowed.get_mut(kind).and_then(|list| list.item_mut(place)) {
-                keep(changed, "image", &container);
+        for (index, container) in old_containers.items().enumerate() {
+            if let Some(changed) = allowed.get_mut(kind).and_then(|list| list.item_mut(index)) {
+                restore(changed, "image", &container);
             }
         }
     }
     let deadline = new.at("activeDeadlineSeconds");
-    let before = old.at("activeDeadlineSeconds").number();
-    match (deadline.number(), before) {
-        (Some(now), _) if !(0..=MOST_ACTIVE).contains(&now) => {
-            let detail = format!("must be between 0 and {MOST_ACTIVE}, inclusive");
-            return report.invalid(&deadline, detail);
+    let before = old.at("activeDeadlineSeconds").as_i64();
+    match (deadline.as_i64(), before) {
+        (Some(now), _) if !(0..=MAX_ACTIVE_DEADLINE_SECONDS).contains(&now) => {
+            let detail = format!("must be between 0 and {MAX_ACTIVE_DEADLINE_SECONDS}, inclusive");
+            return errs.invalid(&deadline, detail);
         }
         (Some(now), Some(before)) if before < now => {
-            return report.invalid(&deadline, "must be less than or equal to previous value");
+            return errs.invalid(&deadline, "must be less than or equal to previous value");
         }
         (None, Some(_)) => {
             let detail = "must not update from a positive integer to nil value";
-            report.invalid(&deadline, detail);
+            errs.invalid(&deadline, detail);
         }
         _ => {}
     }
     let both = |field: &str| (new.at(field), old.at(field));
     let (tolerations, gates) = (both("tolerations"), both("schedulingGates"));
-    check_added_tolerations(&tolerations.0, &tolerations.1, report);
-    check_removed_gates(&gates.0, &gates.1, report);
+    check_added_tolerations(&tolerations.0, &tolerations.1, errs);
+    check_removed_gates(&gates.0, &gates.1, errs);
     for field in ["activeDeadlineSeconds", "tolerations", "schedulingGates"] {
-        keep(&mut allowed, field, old);
+        restore(&mut allowed, field, old);
     }
-    let (grace, before) = both("terminationGracePeriodSeconds");
-    if before.number().is_some_and(|before| before < 0) && grace.number() == Some(1) {
-        keep(&mut allowed, "terminationGracePeriodSeconds", old);
+    let (grace_period, before) = both("terminationGracePeriodSeconds");
+    if before.as_i64().is_some_and(|before| before < 0) && grace_period.as_i64() == Some(1) {
+        restore(&mut allowed, "terminationGracePeriodSeconds", old);
     }
-    // While a pod has gates, its choice of nodes can still be narrowed down.
+    // While a pod has scheduling gates, its node selection can still be tightened.
     if !gates.1.is_empty() {
         let (selector, before) = both("nodeSelector");
-        let is_kept = |(key, value): (&str, Place<'_>)| selector.key(key).text() == value.text();
+        let is_kept =
+            |(key, value): (&str, Field<'_>)| selector.key(key).as_str() == value.as_str();
         if !before.entries().all(is_kept) {
             let detail =
                 "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
-            report.invalid(&selector, detail);
+            errs.invalid(&selector, detail);
         }
-        keep(&mut allowed, "nodeSelector", old);
+        restore(&mut allowed, "nodeSelector", old);
         let (affinity, before) = both("affinity");
-        check_narrowed_affinity(&affinity, &before, report);
-        let is_same_part = |part: &&str| is_same(affinity.at(part).value, before.at(part).value);
+        check_gated_affinity_update(&affinity, &before, errs);
+        let is_same_part =
+            |part: &&str| semantic_eq(affinity.at(part).value, before.at(part).value);
         if ["podAffinity", "podAntiAffinity"].iter().all(is_same_part) {
-            keep(&mut allowed, "affinity", old);
+            restore(&mut allowed, "affinity", old);
         }
     }
-    if !is_same(&allowed, old.value) {
-        let changes = difference(&allowed, old.value);
+    if !semantic_eq(&allowed, old.value) {
+        let changes = diff(&allowed, old.value);
         let detail = "pod updates may not change fields other than";
-        report.forbidden(new, format!("{detail} {CHANGEABLE}\n{changes}"));
+        errs.forbidden(new, format!("{detail} {MUTABLE_FIELDS}\n{changes}"));
     }
 }
 
 /// The required node affinity of a gated pod may only gain requirements.
-fn check_narrowed_affinity(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
+fn check_gated_affinity_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
     const TERMS: &str =
         "nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
     let (terms, before) = (new.at(TERMS), old.at(TERMS));
     if !before.is_empty() && terms.len() != before.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        return report.invalid(&terms, detail);
+        return errs.invalid(&terms, detail);
     }
     for (term, before) in terms.items().zip(before.items()) {
         let is_extended = |list: &&str| {
             let (now, before) = (term.at(list), before.at(list));
             let mut pairs = now.items().zip(before.items());
-            now.len() >= before.len() && pairs.all(|(now, before)| is_same(now.value, before.value))
+            now.len() >= before.len()
+                && pairs.all(|(now, before)| semantic_eq(now.value, before.value))
         };
         if !["matchExpressions", "matchFields"].iter().all(is_extended) {
-            report.invalid(
+            errs.invalid(
                 &term,
                 "only additions are allowed (no mutations or deletions)",
             );
@@ -440,38 +447,38 @@ fn check_narrowed_affinity(new: &Place<'_>, old: &Place<'_>, report: &mut Report
     }
 }
 
-/// Restores the old value of a field, if the value around it is an object.
-fn keep(object: &mut Value, field: &str, old: &Place<'_>) {
+/// Restores the old value of a field, if `object` is an object.
+fn restore(object: &mut Value, field: &str, old: &Field<'_>) {
     if let Value::Object(fields) = object {
         fields.insert(field, old.at(field).value.clone());
     }
 }
 
-fn check_added_tolerations(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
-    if is_same(new.value, old.value) {
+fn check_added_tolerations(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
+    if semantic_eq(new.value, old.value) {
         return;
     }
-    let without_seconds = |toleration: Place<'_>| {
+    let without_seconds = |toleration: Field<'_>| {
         let mut value = toleration.value.clone();
         if let Value::Object(fields) = &mut value {
             fields.remove("tolerationSeconds");
         }
         value.to_string()
     };
-    let known: HashSet<String> = new.items().map(without_seconds).collect();
+    let existing: HashSet<String> = new.items().map(without_seconds).collect();
     let mut before = old.items().map(without_seconds);
-    if !before.all(|toleration| known.contains(&toleration)) {
+    if !before.all(|toleration| existing.contains(&toleration)) {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
-        report.forbidden(new, detail);
+        errs.forbidden(new, detail);
     }
 }
 
-fn check_removed_gates(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
-    let known: HashSet<&str> = old.items().map(|gate| gate.at("name").text()).collect();
+fn check_removed_gates(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
+    let existing: HashSet<&str> = old.items().map(|gate| gate.at("name").as_str()).collect();
     for name in new.items().map(|gate| gate.at("name")) {
-        if !known.contains(name.text()) {
+        if !existing.contains(name.as_str()) {
             let detail = "only deletion is allowed, but found new scheduling gate";
-            report.forbidden(&name, format!("{detail} '{}'", name.text()));
+            errs.forbidden(&name, format!("{detail} '{}'", name.as_str()));
         }
     }
 }

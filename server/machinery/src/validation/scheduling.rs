@@ -1,120 +1,123 @@
-//! Rules for where pods may run that are code: terms that select nodes, taints, and how pods are spread.
+//! Checks for node selector terms, taints, tolerations and topology spread constraints.
 
 use std::collections::HashSet;
 
-use super::place::Place;
-use super::report::Report;
-use super::{labels, names, rows};
+use super::error_list::ErrorList;
+use super::field::Field;
+use super::{labels, names, rules};
 use crate::json::json;
 
-/// The value of a toleration fits its operator. Errors have the value, but the name of the operator.
-pub(super) fn check_toleration(toleration: &Place<'_>, report: &mut Report) {
+/// Checks that a toleration's value suits its operator. Errors show the value but have the operator's path.
+pub(super) fn check_toleration(toleration: &Field<'_>, errs: &mut ErrorList) {
     let (operator, value) = (toleration.at("operator"), toleration.at("value"));
-    let shown = value.called(&operator.path);
-    match operator.text() {
-        "" | "Equal" => check_value(&shown, report),
+    let displayed = value.with_path(&operator.path);
+    match operator.as_str() {
+        "" | "Equal" => check_value(&displayed, errs),
         "Exists" if !value.is_empty() => {
-            report.invalid_text(&shown, "value must be empty when `operator` is 'Exists'");
+            errs.invalid_str(
+                &displayed,
+                "value must be empty when `operator` is 'Exists'",
+            );
         }
-        // `Gt` and `Lt` compare numbers, if nodes have such taints.
+        // `Gt` and `Lt` compare numeric taint values.
         "Exists" | "Gt" | "Lt" => {}
-        _ => report.unsupported(&operator, &["Equal", "Exists"]),
+        _ => errs.unsupported(&operator, &["Equal", "Exists"]),
     }
 }
 
-fn check_value(value: &Place<'_>, report: &mut Report) {
-    let errors = names::label_value(value.text());
+fn check_value(value: &Field<'_>, errs: &mut ErrorList) {
+    let errors = names::label_value(value.as_str());
     if !errors.is_empty() {
-        report.invalid_text(value, errors.join(";"));
+        errs.invalid_str(value, errors.join(";"));
     }
 }
 
-/// Taints of a node. Upstream's errors say that they are in the metadata.
-pub(super) fn check_taints(taints: &Place<'_>, report: &mut Report) {
-    let mut known = HashSet::new();
-    for taint in taints.called("metadata.taints").items() {
+/// Checks the taints of a node. Upstream reports errors under `metadata`.
+pub(super) fn check_taints(taints: &Field<'_>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
+    for taint in taints.with_path("metadata.taints").items() {
         let (key, effect) = (taint.at("key"), taint.at("effect"));
-        labels::check_key(&key, key.text(), report);
-        check_value(&taint.at("value"), report);
+        labels::check_key(&key, key.as_str(), errs);
+        check_value(&taint.at("value"), errs);
         let effects = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
-        report.check_needed_choice(&effect, &effects);
-        if !known.insert((key.text(), effect.text())) {
+        errs.check_required_enum(&effect, &effects);
+        if !seen.insert((key.as_str(), effect.as_str())) {
             let detail = "taints must be unique by key and effect pair";
-            report.duplicate_value(&taint, taint.value.clone(), detail);
+            errs.duplicate_value(&taint, taint.value.clone(), detail);
         }
     }
 }
 
-/// A weight must be given.
-pub(super) fn check_weight(weight: &Place<'_>, report: &mut Report) {
-    let number = weight.number().unwrap_or_default();
+/// Checks that a weight is between 1 and 100.
+pub(super) fn check_weight(weight: &Field<'_>, errs: &mut ErrorList) {
+    let number = weight.as_i64().unwrap_or_default();
     if !(1..=100).contains(&number) {
-        report.invalid_value(weight, json!(number), "must be in the range 1-100");
+        errs.invalid_value(weight, json!(number), "must be in the range 1-100");
     }
 }
 
-/// Checks a term that nodes must fit.
-pub(super) fn check_needed_term(term: &Place<'_>, report: &mut Report) {
-    check_term(term, true, report);
+/// Checks a required node selector term.
+pub(super) fn check_required_term(term: &Field<'_>, errs: &mut ErrorList) {
+    check_term(term, true, errs);
 }
 
-/// Checks a term that nodes should fit. Its values may be no values of labels, which get a warning.
-pub(super) fn check_preferred_term(term: &Place<'_>, report: &mut Report) {
-    check_term(term, false, report);
+/// Checks a preferred node selector term. Invalid label values only cause a warning.
+pub(super) fn check_preferred_term(term: &Field<'_>, errs: &mut ErrorList) {
+    check_term(term, false, errs);
 }
 
-fn check_term(term: &Place<'_>, are_values_labels: bool, report: &mut Report) {
+fn check_term(term: &Field<'_>, are_values_labels: bool, errs: &mut ErrorList) {
     for requirement in term.at("matchExpressions").items() {
         let operators = ["In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt"];
-        labels::check_requirement(&requirement, &operators, report);
+        labels::check_requirement(&requirement, &operators, errs);
         let values = requirement.at("values").items();
         for value in values.filter(|_| are_values_labels) {
-            report.invalid_each(&value, names::label_value(value.text()));
+            errs.invalid_each(&value, names::label_value(value.as_str()));
         }
     }
     for requirement in term.at("matchFields").items() {
         let (values, operator) = (requirement.at("values"), requirement.at("operator"));
-        if !["In", "NotIn"].contains(&operator.text()) {
-            report.invalid_text(&operator, "not a valid selector operator");
+        if !["In", "NotIn"].contains(&operator.as_str()) {
+            errs.invalid_str(&operator, "not a valid selector operator");
         } else if values.len() != 1 {
             let detail =
                 "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
-            report.required(&values, detail);
+            errs.required(&values, detail);
         }
-        if requirement.at("key").text() != "metadata.name" {
-            report.invalid_text(&requirement.at("key"), "not a valid field selector key");
+        if requirement.at("key").as_str() != "metadata.name" {
+            errs.invalid_str(&requirement.at("key"), "not a valid field selector key");
         }
     }
 }
 
-/// Checks the namespaces of a term. Errors leave out the place in the list, as upstream's do.
-pub(super) fn check_namespaces(term: &Place<'_>, report: &mut Report) {
+/// Checks the namespaces of a pod affinity term. Like upstream, omits the index from the path.
+pub(super) fn check_namespaces(term: &Field<'_>, errs: &mut ErrorList) {
     for namespace in term.at("namespaces").items() {
-        let namespace = namespace.called(format!("{}.namespace", term.path));
-        report.invalid_each(&namespace, names::label(namespace.text()));
+        let namespace = namespace.with_path(format!("{}.namespace", term.path));
+        errs.invalid_each(&namespace, names::label(namespace.as_str()));
     }
 }
 
-/// How pods are spread.
-pub(super) fn check_spreading(constraints: &Place<'_>, report: &mut Report) {
-    let mut known = HashSet::new();
+/// Checks topology spread constraints.
+pub(super) fn check_topology_spread(constraints: &Field<'_>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
     for constraint in constraints.items() {
-        rows::check("TopologySpreadConstraint", &constraint, report);
+        rules::check("TopologySpreadConstraint", &constraint, errs);
         let domains = constraint.at("minDomains");
-        let topology = constraint.at("topologyKey").text();
-        let action = constraint.at("whenUnsatisfiable").text();
-        if domains.is_there() && action != "DoNotSchedule" {
+        let topology = constraint.at("topologyKey").as_str();
+        let action = constraint.at("whenUnsatisfiable").as_str();
+        if domains.is_set() && action != "DoNotSchedule" {
             let detail = "can only use minDomains if whenUnsatisfiable=DoNotSchedule, not";
-            report.invalid(&domains, format!("{detail} {action}"));
+            errs.invalid(&domains, format!("{detail} {action}"));
         }
-        if !known.insert((topology, action)) {
+        if !seen.insert((topology, action)) {
             let path = format!("{}.{{topologyKey, whenUnsatisfiable}}", constraint.path);
             let pair = json!(format!("{{{topology}, {action}}}"));
-            report.duplicate_value(&constraint.called(path), pair, "");
+            errs.duplicate_value(&constraint.with_path(path), pair, "");
         }
         for field in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
-            report.check_choice(&constraint.at(field), &["Honor", "Ignore"]);
+            errs.check_enum(&constraint.at(field), &["Honor", "Ignore"]);
         }
-        labels::check_selector(&constraint.at("labelSelector"), report);
+        labels::check_selector(&constraint.at("labelSelector"), errs);
     }
 }

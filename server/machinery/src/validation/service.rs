@@ -1,260 +1,260 @@
-//! Rules for Services and the endpoints behind them that are code.
+//! Checks for Services, Endpoints and EndpointSlices.
 
 use std::collections::HashSet;
 
-use super::place::Place;
-use super::report::Report;
-use super::{address, names, rows};
+use super::error_list::ErrorList;
+use super::field::Field;
+use super::{ip, names, rules};
 use crate::json::json;
-use crate::scheme::kind::NameRule;
+use crate::scheme::api_resource::NameRule;
 
-/// Ports of nodes that services may have.
+/// The node port range.
 const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 
-/// Rules for ports and for services without addresses. Values that the server gives out itself (addresses, node ports)
-/// may be missing.
-pub(super) fn check(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks ports and the rules for headless and ExternalName services. Values that the server allocates (cluster IPs,
+/// node ports) may be missing.
+pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let spec = new.at("spec");
     if let Some(old) = old {
-        check_change(&spec, &old.at("spec"), report);
+        check_update(&spec, &old.at("spec"), errs);
     }
-    let (kind, ports) = (spec.at("type").text(), spec.at("ports"));
-    let is_headless = spec.at("clusterIP").text() == "None"
-        || spec.at("clusterIPs").texts().first() == Some(&"None");
+    let (kind, ports) = (spec.at("type").as_str(), spec.at("ports"));
+    let is_headless = spec.at("clusterIP").as_str() == "None"
+        || spec.at("clusterIPs").strings().first() == Some(&"None");
     if ports.is_empty() && !is_headless && kind != "ExternalName" {
-        report.required(&ports, "");
+        errs.required(&ports, "");
     }
     match kind {
         "LoadBalancer" | "NodePort" if is_headless => {
             let detail = format!("may not be set to 'None' for {kind} services");
-            let first = spec.called(format!("{}.clusterIPs[0]", spec.path));
-            report.invalid_value(&first, json!("None"), detail);
+            let first = spec.with_path(format!("{}.clusterIPs[0]", spec.path));
+            errs.invalid_value(&first, json!("None"), detail);
         }
-        "ExternalName" => check_external_name(&spec, report),
+        "ExternalName" => check_external_name(&spec, errs),
         _ => {}
     }
-    let mut known = HashSet::new();
+    let mut seen = HashSet::new();
     for port in ports.items() {
         let name = port.at("name");
         if !name.is_empty() {
-            report.check_name(&name, NameRule::Label);
-            if !known.insert(name.text()) {
-                report.duplicate(&name);
+            errs.check_name(&name, NameRule::Label);
+            if !seen.insert(name.as_str()) {
+                errs.duplicate(&name);
             }
         } else if ports.len() > 1 {
-            report.required(&name, "");
+            errs.required(&name, "");
         }
-        rows::check("ServicePort", &port, report);
+        rules::check("ServicePort", &port, errs);
     }
 }
 
-fn check_external_name(spec: &Place<'_>, report: &mut Report) {
+fn check_external_name(spec: &Field<'_>, errs: &mut ErrorList) {
     for field in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
         if !spec.at(field).is_empty() {
-            report.forbidden(&spec.at(field), "may not be set for ExternalName services");
+            errs.forbidden(&spec.at(field), "may not be set for ExternalName services");
         }
     }
     let name = spec.at("externalName");
-    if name.text().trim_end_matches('.').is_empty() {
-        return report.required(&name, "");
+    if name.as_str().trim_end_matches('.').is_empty() {
+        return errs.required(&name, "");
     }
-    // A single dot at the end is allowed: it says that the name is complete.
-    let whole = name.text().strip_suffix('.').unwrap_or(name.text());
-    for detail in names::subdomain(whole) {
-        report.invalid_value(&name, json!(whole), detail);
+    // A single trailing dot is allowed and marks a fully qualified name.
+    let trimmed = name.as_str().strip_suffix('.').unwrap_or(name.as_str());
+    for detail in names::subdomain(trimmed) {
+        errs.invalid_value(&name, json!(trimmed), detail);
     }
 }
 
 /// Checks that no port is used twice.
-pub(super) fn check_uses(spec: &Place<'_>, report: &mut Report) {
-    let (mut of_nodes, mut of_service) = (HashSet::new(), HashSet::new());
+pub(super) fn check_duplicate_ports(spec: &Field<'_>, errs: &mut ErrorList) {
+    let (mut node_ports, mut service_ports) = (HashSet::new(), HashSet::new());
     for port in spec.at("ports").items() {
-        let protocol = port.at("protocol").text();
+        let protocol = port.at("protocol").as_str();
         let node = port.at("nodePort");
-        let number = node.number().unwrap_or_default();
+        let number = node.as_i64().unwrap_or_default();
         if number != 0 {
-            if spec.at("type").text() == "ClusterIP" {
-                report.forbidden(&node, "may not be used when `type` is 'ClusterIP'");
+            if spec.at("type").as_str() == "ClusterIP" {
+                errs.forbidden(&node, "may not be used when `type` is 'ClusterIP'");
             } else if !NODE_PORTS.contains(&number) {
                 let detail = "provided port is not in the valid range. The range of valid ports is 30000-32767";
-                report.invalid(&node, detail);
+                errs.invalid(&node, detail);
             }
-            if !of_nodes.insert((protocol, number)) {
-                report.duplicate(&node);
+            if !node_ports.insert((protocol, number)) {
+                errs.duplicate(&node);
             }
         }
-        let number = port.at("port").number().unwrap_or_default();
-        if !of_service.insert((protocol, number)) {
-            report.duplicate_value(&port, json!({ "protocol": protocol, "port": number }), "");
+        let number = port.at("port").as_i64().unwrap_or_default();
+        if !service_ports.insert((protocol, number)) {
+            errs.duplicate_value(&port, json!({ "protocol": protocol, "port": number }), "");
         }
     }
 }
 
-/// Checks the addresses of a service within the cluster.
-pub(super) fn check_addresses(spec: &Place<'_>, report: &mut Report) {
+/// Checks the cluster IPs.
+pub(super) fn check_addresses(spec: &Field<'_>, errs: &mut ErrorList) {
     let (first, all) = (spec.at("clusterIP"), spec.at("clusterIPs"));
-    let listed = all.texts().first().copied();
-    if !first.is_empty() && listed.is_some_and(|listed| listed != first.text()) {
-        report.invalid(&all, "first value must match `clusterIP`");
+    let listed = all.strings().first().copied();
+    if !first.is_empty() && listed.is_some_and(|listed| listed != first.as_str()) {
+        errs.invalid(&all, "first value must match `clusterIP`");
     }
     if all.len() > 2 {
-        report.invalid(&all, "may only hold up to 2 values");
+        errs.invalid(&all, "may only hold up to 2 values");
     }
-    if all.texts().contains(&"None") && all.len() > 1 {
+    if all.strings().contains(&"None") && all.len() > 1 {
         let detail = "must be the only value if set to 'None'";
-        report.invalid_value(&all, json!("None"), detail);
+        errs.invalid_value(&all, json!("None"), detail);
     }
-    let given: Vec<Place<'_>> = match all.is_empty() {
+    let addresses: Vec<Field<'_>> = match all.is_empty() {
         true => vec![first],
         false => all.items().collect(),
     };
-    for address in given {
-        if !["", "None"].contains(&address.text()) {
-            address::check(&address, report);
+    for address in addresses {
+        if !["", "None"].contains(&address.as_str()) {
+            ip::check(&address, errs);
         }
     }
 }
 
-/// Checks from where a load balancer takes requests. Upstream writes this field with a capital letter.
-pub(super) fn check_source_ranges(spec: &Place<'_>, report: &mut Report) {
+/// Checks `loadBalancerSourceRanges`. Upstream capitalizes the field in errors.
+pub(super) fn check_source_ranges(spec: &Field<'_>, errs: &mut ErrorList) {
     let ranges = spec.at("loadBalancerSourceRanges");
-    let ranges = ranges.called(format!("{}.LoadBalancerSourceRanges", spec.path));
-    if !ranges.is_empty() && spec.at("type").text() != "LoadBalancer" {
+    let ranges = ranges.with_path(format!("{}.LoadBalancerSourceRanges", spec.path));
+    if !ranges.is_empty() && spec.at("type").as_str() != "LoadBalancer" {
         let detail = "may only be used when `type` is 'LoadBalancer'";
-        report.forbidden(&ranges, detail);
+        errs.forbidden(&ranges, detail);
     }
     for range in ranges.items() {
-        address::check_range(&range, report);
+        ip::validate_cidr(&range, errs);
     }
 }
 
-/// Checks where requests from outside may go.
-pub(super) fn check_traffic(spec: &Place<'_>, report: &mut Report) {
+/// Checks `externalTrafficPolicy` and `healthCheckNodePort`.
+pub(super) fn check_traffic(spec: &Field<'_>, errs: &mut ErrorList) {
     let (policy, port) = (
         spec.at("externalTrafficPolicy"),
         spec.at("healthCheckNodePort"),
     );
-    let kind = spec.at("type").text();
-    let is_outside = match kind {
+    let kind = spec.at("type").as_str();
+    let is_external = match kind {
         "LoadBalancer" | "NodePort" => true,
         _ => kind == "ClusterIP" && !spec.at("externalIPs").is_empty(),
     };
-    if is_outside {
-        report.check_choice(&policy, &["Cluster", "Local"]);
+    if is_external {
+        errs.check_enum(&policy, &["Cluster", "Local"]);
     } else if !policy.is_empty() {
         let detail = "may only be set for externally-accessible services";
-        report.invalid(&policy, detail);
+        errs.invalid(&policy, detail);
     }
-    if port.number().unwrap_or_default() != 0 {
-        if kind == "LoadBalancer" && policy.text() == "Local" {
-            report.check_port(&port);
+    if port.as_i64().unwrap_or_default() != 0 {
+        if kind == "LoadBalancer" && policy.as_str() == "Local" {
+            errs.check_port(&port);
         } else {
             let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
-            report.invalid(&port, detail);
+            errs.invalid(&port, detail);
         }
     }
 }
 
-/// Addresses may not change, unless the old or the new service has none. An address or node port that is left out is
-/// taken over from the old service.
-fn check_change(new: &Place<'_>, old: &Place<'_>, report: &mut Report) {
-    let is_of = |spec: &Place<'_>, kind: &str| spec.at("type").text() == kind;
-    if is_of(new, "ExternalName") || is_of(old, "ExternalName") {
+/// Checks that the cluster IP is unchanged, unless the old or new service has none. An omitted cluster IP or node port
+/// is carried over from the old service.
+fn check_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
+    let has_type = |spec: &Field<'_>, kind: &str| spec.at("type").as_str() == kind;
+    if has_type(new, "ExternalName") || has_type(old, "ExternalName") {
         return;
     }
-    let first = |spec: &Place<'_>| match spec.at("clusterIP").text() {
+    let first = |spec: &Field<'_>| match spec.at("clusterIP").as_str() {
         "" => spec
             .at("clusterIPs")
-            .texts()
+            .strings()
             .first()
             .copied()
             .unwrap_or_default()
             .to_owned(),
-        text => text.to_owned(),
+        ip => ip.to_owned(),
     };
     let (now, before) = (first(new), first(old));
     if !before.is_empty() && !now.is_empty() && now != before {
         let list = new.at("clusterIPs");
-        let shown = match list.is_empty() {
+        let displayed = match list.is_empty() {
             true => json!([now]),
             false => list.value.clone(),
         };
-        let place = list.called(format!("{}[0]", list.path));
-        report.invalid_value(&place, shown, "may not change once set");
+        let field = list.with_path(format!("{}[0]", list.path));
+        errs.invalid_value(&field, displayed, "may not change once set");
     }
     let class = new.at("loadBalancerClass");
-    if is_of(new, "LoadBalancer")
-        && is_of(old, "LoadBalancer")
-        && class.text() != old.at("loadBalancerClass").text()
+    if has_type(new, "LoadBalancer")
+        && has_type(old, "LoadBalancer")
+        && class.as_str() != old.at("loadBalancerClass").as_str()
     {
-        report.invalid_text(&class, "may not change once set");
+        errs.invalid_str(&class, "may not change once set");
     }
 }
 
-/// Checks the ports of endpoints. A single one needs no name.
-pub(super) fn check_endpoint_ports(ports: &Place<'_>, report: &mut Report) {
+/// Checks endpoint ports. The name is optional if there is only one.
+pub(super) fn check_endpoint_ports(ports: &Field<'_>, errs: &mut ErrorList) {
     for port in ports.items() {
         let name = port.at("name");
         match name.is_empty() {
-            true if ports.len() > 1 => report.required(&name, ""),
-            _ => report.check_name(&name, NameRule::Label),
+            true if ports.len() > 1 => errs.required(&name, ""),
+            _ => errs.check_name(&name, NameRule::Label),
         }
-        rows::check("EndpointPort", &port, report);
+        rules::check("EndpointPort", &port, errs);
     }
 }
 
-/// Rules for EndpointSlices.
-pub(super) fn check_slice(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks an EndpointSlice.
+pub(super) fn check_slice(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let kind = new.at("addressType");
     if let Some(old) = old {
-        report.check_unchanged(&kind, &old.at("addressType"));
+        errs.check_immutable(&kind, &old.at("addressType"));
     }
-    report.check_needed_choice(&kind, &["FQDN", "IPv4", "IPv6"]);
+    errs.check_required_enum(&kind, &["FQDN", "IPv4", "IPv6"]);
     let (endpoints, ports) = (new.at("endpoints"), new.at("ports"));
     if endpoints.len() > 1000 {
-        return report.too_many(&endpoints, 1000);
+        return errs.too_many(&endpoints, 1000);
     }
     for endpoint in endpoints.items() {
         let addresses = endpoint.at("addresses");
         if addresses.is_empty() {
-            report.required(&addresses, "must contain at least 1 address");
+            errs.required(&addresses, "must contain at least 1 address");
         }
         if addresses.len() > 100 {
-            report.too_many(&addresses, 100);
+            errs.too_many(&addresses, 100);
         }
         for address in addresses.items() {
-            check_address(&address, kind.text(), report);
+            check_address(&address, kind.as_str(), errs);
         }
-        report.check_name(&endpoint.at("nodeName"), NameRule::Subdomain);
-        report.check_name(&endpoint.at("hostname"), NameRule::Label);
+        errs.check_name(&endpoint.at("nodeName"), NameRule::Subdomain);
+        errs.check_name(&endpoint.at("hostname"), NameRule::Label);
     }
     if ports.len() > 20_000 {
-        return report.too_many(&ports, 20_000);
+        return errs.too_many(&ports, 20_000);
     }
-    let mut known = HashSet::new();
+    let mut seen = HashSet::new();
     for port in ports.items() {
         let name = port.at("name");
-        report.check_name(&name, NameRule::Label);
-        if !known.insert(name.text()) {
-            report.duplicate_value(&name, json!(name.text()), "");
+        errs.check_name(&name, NameRule::Label);
+        if !seen.insert(name.as_str()) {
+            errs.duplicate_value(&name, json!(name.as_str()), "");
         }
-        report.check_choice(&port.at("protocol"), &["SCTP", "TCP", "UDP"]);
-        if port.at("port").is_there() {
-            report.check_port(&port.at("port"));
+        errs.check_enum(&port.at("protocol"), &["SCTP", "TCP", "UDP"]);
+        if port.at("port").is_set() {
+            errs.check_port(&port.at("port"));
         }
     }
 }
 
-fn check_address(address: &Place<'_>, kind: &str, report: &mut Report) {
-    let is_good = |rule: fn(std::net::IpAddr) -> bool| address.text().parse().is_ok_and(rule);
+fn check_address(address: &Field<'_>, kind: &str, errs: &mut ErrorList) {
+    let is_valid = |rule: fn(std::net::IpAddr) -> bool| address.as_str().parse().is_ok_and(rule);
     match kind {
-        "IPv4" if !is_good(|address| address.is_ipv4()) => {
-            report.invalid_text(address, "must be a valid IPv4 address");
+        "IPv4" if !is_valid(|address| address.is_ipv4()) => {
+            errs.invalid_str(address, "must be a valid IPv4 address");
         }
-        "IPv6" if !is_good(|address| address.is_ipv6()) => {
-            report.invalid_text(address, "must be a valid IPv6 address");
+        "IPv6" if !is_valid(|address| address.is_ipv6()) => {
+            errs.invalid_str(address, "must be a valid IPv6 address");
         }
-        "IPv4" | "IPv6" => address::check_reachable(address, report),
-        _ => report.invalid_each(address, names::subdomain(address.text())),
+        "IPv4" | "IPv6" => ip::check_non_special(address, errs),
+        _ => errs.invalid_each(address, names::subdomain(address.as_str())),
     }
 }

@@ -1,120 +1,120 @@
-//! Rules for persistent volumes, claims of them and their classes that are code.
+//! Checks for PersistentVolumes, PVCs and StorageClasses.
 
-use super::place::{Place, difference, is_same};
-use super::report::{IMMUTABLE, Report};
+use super::error_list::{ErrorList, IMMUTABLE};
+use super::field::{Field, diff, semantic_eq};
 use super::{names, volume};
 use crate::json::{Value, json};
 use crate::resource::quantity::Quantity;
 
-/// The most parameters of a class, and the most bytes of them.
-const PARAMETERS: (usize, usize) = (512, 256 * 1024);
+/// The maximum number and total size of the parameters of a class.
+const PARAMETER_LIMITS: (usize, usize) = (512, 256 * 1024);
 
-/// How a volume may be mounted. Errors name the list, as upstream's do.
-pub(super) fn check_modes(modes: &Place<'_>, report: &mut Report) {
-    let known = [
+/// Checks access modes. Like upstream, reports errors on the list.
+pub(super) fn check_modes(modes: &Field<'_>, errs: &mut ErrorList) {
+    let supported = [
         "ReadOnlyMany",
         "ReadWriteMany",
         "ReadWriteOnce",
         "ReadWriteOncePod",
     ];
     for mode in modes.items() {
-        report.check_choice(&mode.called(&modes.path), &known);
+        errs.check_enum(&mode.with_path(&modes.path), &supported);
     }
-    if modes.len() > 1 && modes.texts().contains(&"ReadWriteOncePod") {
+    if modes.len() > 1 && modes.strings().contains(&"ReadWriteOncePod") {
         let detail = "may not use ReadWriteOncePod with other access modes";
-        report.forbidden(modes, detail);
+        errs.forbidden(modes, detail);
     }
 }
 
-fn check_size(amount: &Place<'_>, report: &mut Report) {
-    match Quantity::of(amount.value) {
-        Err(error) => report.invalid(amount, error.to_string()),
-        Ok(size) if size <= Quantity::ZERO => report.invalid(amount, "must be greater than zero"),
+fn check_size(quantity: &Field<'_>, errs: &mut ErrorList) {
+    match Quantity::from_value(quantity.value) {
+        Err(error) => errs.invalid(quantity, error.to_string()),
+        Ok(size) if size <= Quantity::ZERO => errs.invalid(quantity, "must be greater than zero"),
         Ok(_) => {}
     }
 }
 
-/// A volume has a size, and nothing else.
-pub(super) fn check_capacity(capacity: &Place<'_>, report: &mut Report) {
-    report.check_there(capacity);
-    if !capacity.key("storage").is_there() || capacity.len() > 1 {
-        let shown = match capacity.is_there() {
+/// Checks that the capacity contains `storage` and nothing else.
+pub(super) fn check_capacity(capacity: &Field<'_>, errs: &mut ErrorList) {
+    errs.check_required(capacity);
+    if !capacity.key("storage").is_set() || capacity.len() > 1 {
+        let displayed = match capacity.is_set() {
             true => capacity.value.clone(),
             false => json!({}),
         };
-        report.unsupported_value(capacity, shown, &["storage"]);
+        errs.unsupported_value(capacity, displayed, &["storage"]);
     }
-    for (_, amount) in capacity.entries() {
-        check_size(&amount, report);
+    for (_, quantity) in capacity.entries() {
+        check_size(&quantity, errs);
     }
 }
 
-/// Checks what kind of volume it is.
-pub(super) fn check_source(spec: &Place<'_>, report: &mut Report) {
+/// Checks the source of a PersistentVolume.
+pub(super) fn check_source(spec: &Field<'_>, errs: &mut ErrorList) {
     if volume::sources(spec).is_empty() {
-        report.required(spec, "must specify a volume type");
+        errs.required(spec, "must specify a volume type");
     }
-    volume::check_source(spec, report);
+    volume::check_source(spec, errs);
 }
 
-/// Nobody may empty the whole disk of a host.
-pub(super) fn check_recycled(path: &Place<'_>, report: &mut Report) {
-    if !path.is_empty() && path.text().trim_matches('/').is_empty() {
-        let policy = path.called("spec.persistentVolumeReclaimPolicy");
-        report.forbidden(&policy, "may not be 'recycle' for a hostPath mount of '/'");
+/// Forbids recycling a hostPath of `/`, which would wipe the host's disk.
+pub(super) fn check_recycled(path: &Field<'_>, errs: &mut ErrorList) {
+    if !path.is_empty() && path.as_str().trim_matches('/').is_empty() {
+        let policy = path.with_path("spec.persistentVolumeReclaimPolicy");
+        errs.forbidden(&policy, "may not be 'recycle' for a hostPath mount of '/'");
     }
 }
 
-/// Checks what may change of a volume.
-pub(super) fn check_volume(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks a PersistentVolume update.
+pub(super) fn check_volume(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let Some(old) = old else { return };
     let (new, old) = (new.at("spec"), old.at("spec"));
-    let only_sources = |spec: &Place<'_>| {
+    let only_sources = |spec: &Field<'_>| {
         let sources = volume::sources(spec).into_iter();
         let entries = sources.map(|source| (source.path, source.value.clone()));
         Value::Object(entries.collect())
     };
     let (now, before) = (only_sources(&new), only_sources(&old));
-    if now != before && !is_same(&now, &before) {
-        let place = new.called("spec.persistentvolumesource");
-        let changes = difference(&now, &before);
+    if now != before && !semantic_eq(&now, &before) {
+        let field = new.with_path("spec.persistentvolumesource");
+        let changes = diff(&now, &before);
         let detail = format!("spec.persistentvolumesource is immutable after creation\n{changes}");
-        report.forbidden(&place, detail);
+        errs.forbidden(&field, detail);
     }
-    let mode = new.at("volumeMode").called("volumeMode");
-    report.check_unchanged(&mode, &old.at("volumeMode"));
-    if old.at("nodeAffinity").is_there() {
-        let affinity = new.at("nodeAffinity").called("nodeAffinity");
-        report.check_unchanged(&affinity, &old.at("nodeAffinity"));
+    let mode = new.at("volumeMode").with_path("volumeMode");
+    errs.check_immutable(&mode, &old.at("volumeMode"));
+    if old.at("nodeAffinity").is_set() {
+        let affinity = new.at("nodeAffinity").with_path("nodeAffinity");
+        errs.check_immutable(&affinity, &old.at("nodeAffinity"));
     }
 }
 
-/// A claim says how much it needs.
-pub(super) fn check_claimed_size(spec: &Place<'_>, report: &mut Report) {
+/// Checks that a PVC requests a positive amount of storage.
+pub(super) fn check_storage_request(spec: &Field<'_>, errs: &mut ErrorList) {
     let size = spec.at("resources.requests").key("storage");
-    let named = size.called("spec.resources[storage]");
-    match size.is_there() {
-        true => check_size(&named, report),
-        false => report.required(&named, ""),
+    let named = size.with_path("spec.resources[storage]");
+    match size.is_set() {
+        true => check_size(&named, errs),
+        false => errs.required(&named, ""),
     }
 }
 
-/// A claim can be bound only once. After that, it can only grow.
-pub(super) fn check_claim(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks a PVC update. A claim can be bound only once, and afterwards only expanded.
+pub(super) fn check_claim(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let Some(old) = old else { return };
-    let is_bound = new.at("status.phase").text() == "Bound";
+    let is_bound = new.at("status.phase").as_str() == "Bound";
     let (spec, before) = (new.at("spec"), old.at("spec"));
-    let mut fixed = spec.value.clone();
-    if let Some(fields) = fixed.as_object_mut() {
+    let mut immutable_part = spec.value.clone();
+    if let Some(fields) = immutable_part.as_object_mut() {
         if before.at("volumeName").is_empty() {
             fields.remove("volumeName");
         }
-        // A claim without a class may still get one.
-        if !before.at("storageClassName").is_there() {
+        // The storage class can be set if it was unset.
+        if !before.at("storageClassName").is_set() {
             fields.remove("storageClassName");
         }
         let class = before.at("volumeAttributesClassName");
-        if is_bound && spec.at("volumeAttributesClassName").is_there() {
+        if is_bound && spec.at("volumeAttributesClassName").is_set() {
             fields.insert("volumeAttributesClassName", class.value.clone());
         }
         let requests = fields
@@ -125,47 +125,47 @@ pub(super) fn check_claim(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut
             requests.insert("storage", size);
         }
     }
-    if !is_same(&fixed, before.value) {
+    if !semantic_eq(&immutable_part, before.value) {
         let detail = "spec is immutable after creation except resources.requests and volumeAttributesClassName for \
                       bound claims";
-        let changes = difference(&fixed, before.value);
-        report.forbidden(&spec, format!("{detail}\n{changes}"));
+        let changes = diff(&immutable_part, before.value);
+        errs.forbidden(&spec, format!("{detail}\n{changes}"));
     }
-    let amount = |place: &Place<'_>| Quantity::of(place.value).ok();
+    let quantity = |field: &Field<'_>| Quantity::from_value(field.value).ok();
     let size = spec.at("resources.requests.storage");
-    let was = amount(&before.at("resources.requests.storage"));
-    let has = amount(&old.at("status.capacity.storage"));
-    if let (Some(now), Some(was), Some(has)) = (amount(&size), was, has)
-        && now < was
-        && now <= has
+    let old_size = quantity(&before.at("resources.requests.storage"));
+    let capacity = quantity(&old.at("status.capacity.storage"));
+    if let (Some(now), Some(old_size), Some(capacity)) = (quantity(&size), old_size, capacity)
+        && now < old_size
+        && now <= capacity
     {
-        report.forbidden(&size, "field can not be less than status.capacity");
+        errs.forbidden(&size, "field can not be less than status.capacity");
     }
     let mode = spec.at("volumeMode");
-    if !is_same(mode.value, before.at("volumeMode").value) {
-        report.invalid(&mode.called("volumeMode"), IMMUTABLE);
+    if !semantic_eq(mode.value, before.at("volumeMode").value) {
+        errs.invalid(&mode.with_path("volumeMode"), IMMUTABLE);
     }
 }
 
-/// Checks the name of who makes the volumes of a class.
-pub(super) fn check_provisioner(provisioner: &Place<'_>, report: &mut Report) {
-    let errors = names::qualified(&provisioner.text().to_lowercase());
-    report.invalid_each(provisioner, errors);
+/// Checks the provisioner name.
+pub(super) fn check_provisioner(provisioner: &Field<'_>, errs: &mut ErrorList) {
+    let errors = names::qualified(&provisioner.as_str().to_lowercase());
+    errs.invalid_each(provisioner, errors);
 }
 
-/// Checks names and size of a class's parameters.
-pub(super) fn check_parameters(parameters: &Place<'_>, report: &mut Report) {
-    if parameters.len() > PARAMETERS.0 {
-        report.too_long(parameters, PARAMETERS.0);
+/// Checks the keys and size of a class's parameters.
+pub(super) fn check_parameters(parameters: &Field<'_>, errs: &mut ErrorList) {
+    if parameters.len() > PARAMETER_LIMITS.0 {
+        errs.too_long(parameters, PARAMETER_LIMITS.0);
     }
     let mut size = 0;
     for (key, value) in parameters.entries() {
         if key.is_empty() {
-            report.invalid_value(parameters, json!(key), "field can not be empty.");
+            errs.invalid_value(parameters, json!(key), "field can not be empty.");
         }
         size += key.len() + value.len();
     }
-    if size > PARAMETERS.1 {
-        report.too_long(parameters, PARAMETERS.1);
+    if size > PARAMETER_LIMITS.1 {
+        errs.too_long(parameters, PARAMETER_LIMITS.1);
     }
 }

@@ -1,13 +1,13 @@
-//! Rules for volumes of pods, some of which also hold for persistent volumes.
+//! Checks for pod volumes. Some also apply to PersistentVolumes.
 
 use std::collections::BTreeSet;
 
-use super::place::Place;
-use super::report::Report;
-use super::rows;
-use crate::scheme::kind::NameRule;
+use super::error_list::ErrorList;
+use super::field::Field;
+use super::rules;
+use crate::scheme::api_resource::NameRule;
 
-/// Kinds of volumes in the order in which upstream looks at them, with the fields that each needs.
+/// The volume sources in the order in which upstream checks them, with their required fields.
 const SOURCES: [(&str, &[&str]); 29] = [
     ("emptyDir", &[]),
     ("hostPath", &["path"]),
@@ -40,76 +40,76 @@ const SOURCES: [(&str, &[&str]); 29] = [
     ("ephemeral", &["volumeClaimTemplate"]),
 ];
 
-/// Kinds that only persistent volumes have, or that have no rules here.
+/// Sources that only PersistentVolumes have, or that have no checks.
 const OTHER_SOURCES: [&str; 2] = ["local", "image"];
 
-/// Which of the volume kinds an object has, in upstream's order.
-pub(super) fn sources<'a>(volume: &Place<'a>) -> Vec<Place<'a>> {
+/// Returns the sources that are set, in upstream's order.
+pub(super) fn sources<'a>(volume: &Field<'a>) -> Vec<Field<'a>> {
     let names = SOURCES.iter().map(|(name, _)| *name).chain(OTHER_SOURCES);
     names
         .map(|name| volume.at(name))
-        .filter(Place::is_there)
+        .filter(Field::is_set)
         .collect()
 }
 
 /// Checks all volumes of a pod. Returns the names of the valid ones: as in upstream, only these can be mounted.
-pub(super) fn check_all<'a>(volumes: &Place<'a>, report: &mut Report) -> BTreeSet<&'a str> {
-    let mut known = BTreeSet::new();
+pub(super) fn check_all<'a>(volumes: &Field<'a>, errs: &mut ErrorList) -> BTreeSet<&'a str> {
+    let mut seen = BTreeSet::new();
     for volume in volumes.items() {
-        let before = report.len();
-        check_source(&volume, report);
+        let before = errs.len();
+        check_source(&volume, errs);
         let name = volume.at("name");
-        report.check_needed_name(&name, NameRule::Label);
-        if known.contains(name.text()) {
-            report.duplicate(&name);
+        errs.check_required_name(&name, NameRule::Label);
+        if seen.contains(name.as_str()) {
+            errs.duplicate(&name);
         }
-        if report.len() == before {
-            known.insert(name.text());
+        if errs.len() == before {
+            seen.insert(name.as_str());
         }
     }
-    known
+    seen
 }
 
-/// Checks that there is at most one kind of volume, and that it is complete.
-pub(super) fn check_source(volume: &Place<'_>, report: &mut Report) {
+/// Checks that a volume has at most one source, and that it is complete.
+pub(super) fn check_source(volume: &Field<'_>, errs: &mut ErrorList) {
     let sources = sources(volume);
     let Some((source, others)) = sources.split_first() else {
         return;
     };
     let kind = source.path.rsplit('.').next().unwrap_or_default();
-    let needed = SOURCES.iter().find(|(name, _)| *name == kind);
-    for field in needed.into_iter().flat_map(|(_, needed)| *needed) {
-        report.check_there(&source.at(field));
+    let required = SOURCES.iter().find(|(name, _)| *name == kind);
+    for field in required.into_iter().flat_map(|(_, required)| *required) {
+        errs.check_required(&source.at(field));
     }
-    check_files(kind, source, report);
+    check_files(kind, source, errs);
     match kind {
-        "hostPath" => rows::check("HostPathVolumeSource", source, report),
-        "nfs" => check_absolute(&source.at("path"), report),
-        "gitRepo" => check_descending(&source.at("directory"), report),
+        "hostPath" => rules::check("HostPathVolumeSource", source, errs),
+        "nfs" => check_absolute(&source.at("path"), errs),
+        "gitRepo" => check_descending(&source.at("directory"), errs),
         _ => {}
     }
     for projection in source.at("sources").items() {
-        check_projection(&projection, report);
+        check_projection(&projection, errs);
     }
-    refuse(others, report);
+    reject_extra_sources(others, errs);
 }
 
-/// Checks the files that a source has, if it is of a kind that has some.
-fn check_files(kind: &str, source: &Place<'_>, report: &mut Report) {
-    let part = match kind {
+/// Checks the items of a source that projects files.
+fn check_files(kind: &str, source: &Field<'_>, errs: &mut ErrorList) {
+    let rule_set = match kind {
         "downwardAPI" => "DownwardAPIVolumeSource",
         _ => "ConfigMapVolumeSource",
     };
-    rows::check(part, source, report);
+    rules::check(rule_set, source, errs);
 }
 
-fn refuse(others: &[Place<'_>], report: &mut Report) {
+fn reject_extra_sources(others: &[Field<'_>], errs: &mut ErrorList) {
     for source in others {
-        report.forbidden(source, "may not specify more than 1 volume type");
+        errs.forbidden(source, "may not specify more than 1 volume type");
     }
 }
 
-fn check_projection(projection: &Place<'_>, report: &mut Report) {
+fn check_projection(projection: &Field<'_>, errs: &mut ErrorList) {
     let kinds = [
         "secret",
         "configMap",
@@ -119,54 +119,54 @@ fn check_projection(projection: &Place<'_>, report: &mut Report) {
         "podCertificate",
     ];
     let sources = kinds.into_iter().map(|kind| (kind, projection.at(kind)));
-    let (kinds, sources): (Vec<_>, Vec<_>) = sources.filter(|(_, one)| one.is_there()).unzip();
+    let (kinds, sources): (Vec<_>, Vec<_>) = sources.filter(|(_, one)| one.is_set()).unzip();
     let (Some(&kind), Some((source, others))) = (kinds.first(), sources.split_first()) else {
         return;
     };
     match kind {
-        "secret" | "configMap" => report.check_there(&source.at("name")),
+        "secret" | "configMap" => errs.check_required(&source.at("name")),
         "serviceAccountToken" => {
-            rows::check("ServiceAccountTokenProjection", source, report);
+            rules::check("ServiceAccountTokenProjection", source, errs);
         }
-        "clusterTrustBundle" => check_relative(&source.at("path"), report),
-        "podCertificate" => rows::check("PodCertificateProjection", source, report),
+        "clusterTrustBundle" => check_relative(&source.at("path"), errs),
+        "podCertificate" => rules::check("PodCertificateProjection", source, errs),
         _ => {}
     }
-    check_files(kind, source, report);
-    refuse(others, report);
+    check_files(kind, source, errs);
+    reject_extra_sources(others, errs);
 }
 
 /// Checks the path of a file in a volume.
-pub(super) fn check_relative(path: &Place<'_>, report: &mut Report) {
-    match path.text() {
-        "" => report.required(path, ""),
-        text if text.starts_with('/') => report.invalid_text(path, "must be a relative path"),
-        text if text.starts_with("..") && !text.starts_with("../") => {
-            report.invalid_text(path, "must not start with '..'");
+pub(super) fn check_relative(path: &Field<'_>, errs: &mut ErrorList) {
+    match path.as_str() {
+        "" => errs.required(path, ""),
+        value if value.starts_with('/') => errs.invalid_str(path, "must be a relative path"),
+        value if value.starts_with("..") && !value.starts_with("../") => {
+            errs.invalid_str(path, "must not start with '..'");
         }
-        _ => check_no_backsteps(path, report),
+        _ => check_no_backsteps(path, errs),
     }
 }
 
-/// Checks that a path, if there is one, begins at the root.
-pub(super) fn check_absolute(path: &Place<'_>, report: &mut Report) {
-    if !path.is_empty() && !path.text().starts_with('/') {
-        report.invalid_text(path, "must be an absolute path");
+/// Checks that a path, if set, is absolute.
+pub(super) fn check_absolute(path: &Field<'_>, errs: &mut ErrorList) {
+    if !path.is_empty() && !path.as_str().starts_with('/') {
+        errs.invalid_str(path, "must be an absolute path");
     }
 }
 
-/// Checks that a path is relative and does not lead upwards.
-pub(super) fn check_descending(path: &Place<'_>, report: &mut Report) {
-    if path.text().starts_with('/') {
-        report.invalid_text(path, "must be a relative path");
+/// Checks that a path is relative and contains no `..`.
+pub(super) fn check_descending(path: &Field<'_>, errs: &mut ErrorList) {
+    if path.as_str().starts_with('/') {
+        errs.invalid_str(path, "must be a relative path");
     }
-    check_no_backsteps(path, report);
+    check_no_backsteps(path, errs);
 }
 
-/// Checks that a path has no steps upwards.
-pub(super) fn check_no_backsteps(path: &Place<'_>, report: &mut Report) {
-    if path.text().split('/').any(|part| part == "..") {
-        report.invalid_text(path, "must not contain '..'");
+/// Checks that a path contains no `..`.
+pub(super) fn check_no_backsteps(path: &Field<'_>, errs: &mut ErrorList) {
+    if path.as_str().split('/').any(|part| part == "..") {
+        errs.invalid_str(path, "must not contain '..'");
     }
 }
 
@@ -175,10 +175,10 @@ mod tests {
     use super::*;
     use crate::json::{Value, json};
 
-    fn found(volumes: &Value) -> Vec<String> {
-        let mut report = Report::default();
-        check_all(&Place::whole(volumes).called("spec.volumes"), &mut report);
-        let errors = report.into_errors();
+    fn validate(volumes: &Value) -> Vec<String> {
+        let mut errs = ErrorList::default();
+        check_all(&Field::root(volumes).with_path("spec.volumes"), &mut errs);
+        let errors = errs.into_errors();
         errors
             .iter()
             .map(|error| format!("{}: {}", error.field, error.body()))
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_volume_needs_a_unique_name_and_exactly_one_source() {
         assert_eq!(
-            found(&json!([
+            validate(&json!([
                 { "name": "a", "emptyDir": {} },
                 { "name": "a", "configMap": {} },
                 { "name": "b", "emptyDir": {}, "configMap": { "name": "c" } },
@@ -209,14 +209,14 @@ mod tests {
 
     #[test]
     fn every_kind_of_volume_is_known() {
-        let schemas = crate::scheme::schema::Schemas::builtin();
-        let volume = schemas.named("io.k8s.api.core.v1.Volume").unwrap();
+        let schemas = crate::scheme::schema::Models::builtin();
+        let volume = schemas.by_name("io.k8s.api.core.v1.Volume").unwrap();
         let crate::scheme::schema::Shape::Object(fields) = &schemas.get(volume).shape else {
             panic!("a volume is an object")
         };
         for (name, _) in fields.fields.iter().filter(|(name, _)| *name != "name") {
             let object = json!({ name: {} });
-            assert_eq!(sources(&Place::whole(&object)).len(), 1, "{name}");
+            assert_eq!(sources(&Field::root(&object)).len(), 1, "{name}");
         }
     }
 }

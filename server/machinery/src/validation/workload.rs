@@ -1,86 +1,88 @@
-//! Rules for kinds that make pods and keep their number, as far as they are code: Deployments, ReplicaSets,
-//! StatefulSets, DaemonSets and others.
+//! Checks for Deployments, ReplicaSets, StatefulSets, DaemonSets and autoscalers.
 
-use super::place::{Place, is_same};
-use super::report::{Report, amount_or_percent};
-use super::{labels, rows};
+use super::error_list::{ErrorList, int_or_percent};
+use super::field::{Field, semantic_eq};
+use super::{labels, rules};
 use crate::json::json;
 
-/// Checks that the selector of a kind's spec matches the pods that are made. A missing selector matches none, and an
-/// empty one all.
-pub(super) fn check_labels(spec: &Place<'_>, report: &mut Report) {
-    check_match(&spec.at("selector"), spec, report);
+/// Checks that a workload's selector matches its template's labels. A missing selector matches nothing, and an empty
+/// one everything.
+pub(super) fn check_labels(spec: &Field<'_>, errs: &mut ErrorList) {
+    check_match(&spec.at("selector"), spec, errs);
 }
 
-/// The same for a selector that is a map of labels.
-pub(super) fn check_plain_labels(spec: &Place<'_>, report: &mut Report) {
+/// Like [`check_labels`], for a selector that is a map of labels.
+pub(super) fn check_map_selector(spec: &Field<'_>, errs: &mut ErrorList) {
     let selector = json!({ "matchLabels": spec.at("selector").value });
-    check_match(&Place::whole(&selector), spec, report);
+    check_match(&Field::root(&selector), spec, errs);
 }
 
-fn check_match(selector: &Place<'_>, spec: &Place<'_>, report: &mut Report) {
-    let made = spec.at("template.metadata.labels");
-    if !selector.is_there() || !labels::does_match(selector, &made) {
-        report.invalid(&made, "`selector` does not match template `labels`");
+fn check_match(selector: &Field<'_>, spec: &Field<'_>, errs: &mut ErrorList) {
+    let template_labels = spec.at("template.metadata.labels");
+    if !selector.is_set() || !labels::selector_matches(selector, &template_labels) {
+        errs.invalid(
+            &template_labels,
+            "`selector` does not match template `labels`",
+        );
     }
 }
 
-/// The error for an unknown way to replace pods. Upstream shows all about it, and not only its type.
-pub(super) fn refuse_strategy(strategy: &Place<'_>, report: &mut Report) {
-    report.unsupported(strategy, &["Recreate", "RollingUpdate"]);
+/// Reports an unknown Deployment strategy. Upstream prints the whole strategy, not just its type.
+pub(super) fn reject_deployment_strategy(strategy: &Field<'_>, errs: &mut ErrorList) {
+    errs.unsupported(strategy, &["Recreate", "RollingUpdate"]);
 }
 
-/// The same for a DaemonSet.
-pub(super) fn refuse_daemon_strategy(strategy: &Place<'_>, report: &mut Report) {
-    report.unsupported(strategy, &["RollingUpdate", "OnDelete"]);
+/// Reports an unknown DaemonSet update strategy.
+pub(super) fn reject_daemon_set_strategy(strategy: &Field<'_>, errs: &mut ErrorList) {
+    errs.unsupported(strategy, &["RollingUpdate", "OnDelete"]);
 }
 
-/// Checks how a Deployment replaces its pods.
-pub(super) fn check_rolling_deployment(rolling: &Place<'_>, report: &mut Report) {
+/// Checks the rolling update parameters of a Deployment.
+pub(super) fn check_rolling_deployment(rolling: &Field<'_>, errs: &mut ErrorList) {
     let (unavailable, surge) = (rolling.at("maxUnavailable"), rolling.at("maxSurge"));
-    report.check_amount_or_percent(&unavailable);
-    report.check_amount_or_percent(&surge);
-    let is_none = |place: &Place<'_>| place.is_there() && amount_or_percent(place) == 0;
-    if is_none(&unavailable) && is_none(&surge) {
-        report.invalid(&unavailable, "may not be 0 when `maxSurge` is 0");
+    errs.check_int_or_percent(&unavailable);
+    errs.check_int_or_percent(&surge);
+    let is_zero = |field: &Field<'_>| field.is_set() && int_or_percent(field) == 0;
+    if is_zero(&unavailable) && is_zero(&surge) {
+        errs.invalid(&unavailable, "may not be 0 when `maxSurge` is 0");
     }
-    report.check_at_most_whole(&unavailable);
+    errs.check_max_100_percent(&unavailable);
 }
 
-/// Checks that a Deployment has enough time to be ready.
-pub(super) fn check_deadline(spec: &Place<'_>, report: &mut Report) {
+/// Checks that the progress deadline exceeds `minReadySeconds`.
+pub(super) fn check_deadline(spec: &Field<'_>, errs: &mut ErrorList) {
     let deadline = spec.at("progressDeadlineSeconds");
-    let ready = spec.at("minReadySeconds").number().unwrap_or_default();
-    if deadline.number().is_some_and(|deadline| deadline <= ready) {
-        report.invalid(&deadline, "must be greater than minReadySeconds");
+    let ready = spec.at("minReadySeconds").as_i64().unwrap_or_default();
+    if deadline.as_i64().is_some_and(|deadline| deadline <= ready) {
+        errs.invalid(&deadline, "must be greater than minReadySeconds");
     }
 }
 
-/// Checks how a DaemonSet replaces its pods.
-pub(super) fn check_rolling_daemons(rolling: &Place<'_>, report: &mut Report) {
+/// Checks the rolling update parameters of a DaemonSet.
+pub(super) fn check_rolling_daemon_set(rolling: &Field<'_>, errs: &mut ErrorList) {
     let (unavailable, surge) = (rolling.at("maxUnavailable"), rolling.at("maxSurge"));
-    report.check_share(&unavailable);
-    report.check_share(&surge);
-    match (amount_or_percent(&unavailable), amount_or_percent(&surge)) {
-        (0, 0) if unavailable.is_there() => {
-            report.required(&unavailable, "cannot be 0 when maxSurge is 0");
+    errs.check_int_or_max_100_percent(&unavailable);
+    errs.check_int_or_max_100_percent(&surge);
+    match (int_or_percent(&unavailable), int_or_percent(&surge)) {
+        (0, 0) if unavailable.is_set() => {
+            errs.required(&unavailable, "cannot be 0 when maxSurge is 0");
         }
         (0, _) | (_, 0) => {}
-        _ => report.invalid(&surge, "may not be set when maxUnavailable is non-zero"),
+        _ => errs.invalid(&surge, "may not be set when maxUnavailable is non-zero"),
     }
 }
 
-/// Checks how many pods of a StatefulSet may be missing while it replaces them.
-pub(super) fn check_rolling_set(unavailable: &Place<'_>, report: &mut Report) {
-    report.check_amount_or_percent(unavailable);
-    if amount_or_percent(unavailable) == 0 {
-        report.invalid(unavailable, "cannot be 0");
+/// Checks the `maxUnavailable` of a StatefulSet.
+pub(super) fn check_rolling_stateful_set(unavailable: &Field<'_>, errs: &mut ErrorList) {
+    errs.check_int_or_percent(unavailable);
+    if int_or_percent(unavailable) == 0 {
+        errs.invalid(unavailable, "cannot be 0");
     }
-    report.check_at_most_whole(unavailable);
+    errs.check_max_100_percent(unavailable);
 }
 
-/// The fields of a StatefulSet that may change.
-const CHANGEABLE: [&str; 7] = [
+/// The mutable fields of a StatefulSet spec.
+const MUTABLE_FIELDS: [&str; 7] = [
     "replicas",
     "ordinals",
     "template",
@@ -90,38 +92,38 @@ const CHANGEABLE: [&str; 7] = [
     "minReadySeconds",
 ];
 
-/// Checks that nothing else of a StatefulSet has changed.
-pub(super) fn check_stateful_set(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    let rest = |set: &Place<'_>| {
+/// Checks that only mutable fields of a StatefulSet have changed.
+pub(super) fn check_stateful_set(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let rest = |set: &Field<'_>| {
         let mut value = set.at("spec").value.clone();
         if let Some(fields) = value.as_object_mut() {
-            fields.retain(|name, _| !CHANGEABLE.contains(&name.as_str()));
+            fields.retain(|name, _| !MUTABLE_FIELDS.contains(&name.as_str()));
         }
         value
     };
-    if old.is_some_and(|old| !is_same(&rest(new), &rest(old))) {
+    if old.is_some_and(|old| !semantic_eq(&rest(new), &rest(old))) {
         let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
                       'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and \
                       'minReadySeconds' are forbidden";
-        report.forbidden(&new.at("spec"), detail);
+        errs.forbidden(&new.at("spec"), detail);
     }
 }
 
-/// Checks the upper limit of an autoscaler.
-pub(super) fn check_most_replicas(spec: &Place<'_>, report: &mut Report) {
-    let (least, most) = (spec.at("minReplicas"), spec.at("maxReplicas"));
-    let number = most.number().unwrap_or_default();
+/// Checks the `maxReplicas` of an autoscaler.
+pub(super) fn check_max_replicas(spec: &Field<'_>, errs: &mut ErrorList) {
+    let (min, max) = (spec.at("minReplicas"), spec.at("maxReplicas"));
+    let number = max.as_i64().unwrap_or_default();
     if number < 1 {
-        report.invalid_value(&most, json!(number), "must be greater than 0");
+        errs.invalid_value(&max, json!(number), "must be greater than 0");
     }
-    if least.number().is_some_and(|least| number < least) {
+    if min.as_i64().is_some_and(|min| number < min) {
         let detail = "must be greater than or equal to `minReplicas`";
-        report.invalid_value(&most, json!(number), detail);
+        errs.invalid_value(&max, json!(number), detail);
     }
 }
 
-/// A metric has the part that its type names, and no other.
-pub(super) fn check_metric(metric: &Place<'_>, report: &mut Report) {
+/// Checks that a metric sets only the source that its type names.
+pub(super) fn check_metric(metric: &Field<'_>, errs: &mut ErrorList) {
     let kinds = [
         ("ContainerResource", "containerResource"),
         ("External", "external"),
@@ -129,41 +131,42 @@ pub(super) fn check_metric(metric: &Place<'_>, report: &mut Report) {
         ("Pods", "pods"),
         ("Resource", "resource"),
     ];
-    let place = metric.at("type");
-    if place.is_empty() {
-        report.required(&place, "must specify a metric source type");
+    let metric_type = metric.at("type");
+    if metric_type.is_empty() {
+        errs.required(&metric_type, "must specify a metric source type");
     }
-    let Some((_, own)) = kinds.iter().find(|(kind, _)| *kind == place.text()) else {
-        return report.unsupported(&place, &kinds.map(|(kind, _)| kind));
+    let Some((_, source_field)) = kinds.iter().find(|(kind, _)| *kind == metric_type.as_str())
+    else {
+        return errs.unsupported(&metric_type, &kinds.map(|(kind, _)| kind));
     };
-    let source = metric.at(own);
-    if !source.is_there() {
+    let source = metric.at(source_field);
+    if !source.is_set() {
         let detail = "must populate information for the given metric source";
-        report.required(&source, detail);
+        errs.required(&source, detail);
     }
     for (_, field) in kinds {
-        if field != *own && metric.at(field).is_there() {
+        if field != *source_field && metric.at(field).is_set() {
             let detail = "must populate the given metric source only";
-            report.forbidden(&metric.at(field), detail);
+            errs.forbidden(&metric.at(field), detail);
         }
     }
-    let part = match *own {
+    let rule_set = match *source_field {
         "resource" | "containerResource" => "ResourceMetricSource",
         _ => "PodsMetricSource",
     };
-    if source.is_there() {
-        rows::check(part, &source, report);
+    if source.is_set() {
+        rules::check(rule_set, &source, errs);
     }
 }
 
-/// Checks a status that counts pods: no count is more than that of all pods.
-pub(super) fn check_counts(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Checks that no replica count in a status exceeds the total.
+pub(super) fn check_replica_status(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let status = new.at("status");
-    let count = |field: &str| status.at(field).number().unwrap_or_default();
-    let mut check_most = |field: &str, all: &str, shown: &str| {
-        let place = status.at(field);
-        if place.number().is_some_and(|number| number > count(all)) {
-            report.invalid(&place, format!("cannot be greater than {shown}"));
+    let count = |field: &str| status.at(field).as_i64().unwrap_or_default();
+    let mut check_at_most = |field: &str, all: &str, displayed: &str| {
+        let value = status.at(field);
+        if value.as_i64().is_some_and(|number| number > count(all)) {
+            errs.invalid(&value, format!("cannot be greater than {displayed}"));
         }
     };
     for field in [
@@ -173,13 +176,13 @@ pub(super) fn check_counts(new: &Place<'_>, old: Option<&Place<'_>>, report: &mu
         "currentReplicas",
         "availableReplicas",
     ] {
-        check_most(field, "replicas", "status.replicas");
+        check_at_most(field, "replicas", "status.replicas");
     }
-    check_most("availableReplicas", "readyReplicas", "readyReplicas");
+    check_at_most("availableReplicas", "readyReplicas", "readyReplicas");
     let collisions = count("collisionCount");
-    let before = old.and_then(|old| old.at("status.collisionCount").number());
+    let before = old.and_then(|old| old.at("status.collisionCount").as_i64());
     if collisions < before.unwrap_or_default() {
-        let place = status.at("collisionCount");
-        report.invalid_value(&place, json!(collisions), "cannot be decremented");
+        let value = status.at("collisionCount");
+        errs.invalid_value(&value, json!(collisions), "cannot be decremented");
     }
 }

@@ -1,5 +1,5 @@
-//! CEL beside Kubernetes' own: the same types, errors, estimates, results and costs. `make compare-api` asks it anew, with
-//! the program in `jepsen/kubernetes/cel`. And expressions of an attacker.
+//! Compares types, errors, cost estimates, results and actual costs with Kubernetes' CEL, and tests hostile
+//! expressions. `make compare-api` regenerates upstream's results with the program in `jepsen/kubernetes/cel`.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -7,22 +7,22 @@ use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::sync::{Arc, LazyLock};
 
-use holdfast_machinery::cel::{Budget, Declared, Fault, Program, Refusal, Variable};
+use holdfast_machinery::cel::{Budget, CompileError, DeclType, EvalError, Program, Variable};
 use holdfast_machinery::json::{Value, json};
 
 static SUBJECT: LazyLock<Value> =
     LazyLock::new(|| serde_saphyr::from_str(include_str!("subject.yaml")).unwrap());
-static DECLARED: LazyLock<Arc<Declared>> =
-    LazyLock::new(|| Declared::of(&SUBJECT["schema"], false).unwrap());
+static DECL_TYPE: LazyLock<Arc<DeclType>> =
+    LazyLock::new(|| DeclType::from_schema(&SUBJECT["schema"], false).unwrap());
 
-/// Upstream's answers: those in the file that `ANSWERS` names, or the recorded ones.
-static ANSWERS: LazyLock<Vec<Value>> = LazyLock::new(|| {
-    let packed = std::env::var("ANSWERS")
+/// Upstream's results: from the file named by the environment variable ANSWERS, or else the recorded ones.
+static UPSTREAM_RESULTS: LazyLock<Vec<Value>> = LazyLock::new(|| {
+    let compressed = std::env::var("ANSWERS")
         .map_or(include_bytes!("recorded.json.gz").to_vec(), |path| {
             std::fs::read(path).unwrap()
         });
     let mut text = String::new();
-    flate2::read::GzDecoder::new(&*packed)
+    flate2::read::GzDecoder::new(&*compressed)
         .read_to_string(&mut text)
         .unwrap();
     text.lines()
@@ -30,9 +30,10 @@ static ANSWERS: LazyLock<Vec<Value>> = LazyLock::new(|| {
         .collect()
 });
 
-/// Errors of which we have only these words of upstream's. The rest comes from ANTLR or from Go's libraries.
-const OWN_WORDS: [&str; 6] = [
+/// Errors that match upstream's only in these fragments. The rest of the message comes from ANTLR or Go's libraries.
+const PARTIAL_MATCHES: [&str; 7] = [
     "Syntax error",
+    "error parsing regexp",
     "no such overload",
     "error during conversion from string",
     "error while parsing precision",
@@ -40,15 +41,15 @@ const OWN_WORDS: [&str; 6] = [
     "invalid qualifier type",
 ];
 
-/// Errors that we say in other words altogether: some of ours, and some of upstream's.
-const OTHER_WORDS: [(&str, &str); 7] = [
+/// Errors that we word differently, as pairs of our fragment and upstream's.
+const EQUIVALENT_ERRORS: [(&str, &str); 7] = [
     ("is not a semantic version", ""),
     ("", "internal error: interface conversion"),
     ("expected iterable", "unsupported comprehension range"),
     ("unknown time zone", "invalid location name"),
     ("parse error during conversion", "no such overload"),
     ("optional entry", "cannot initialize optional"),
-    // A method of the authorizer, which only admission has.
+    // A method of the authorizer library, which is only available in admission.
     ("reference to 'namespace'", "reference to 'a'"),
 ];
 
@@ -57,45 +58,48 @@ fn compile(text: &str) -> Result<Program, String> {
         text,
         &[Variable {
             name: "self",
-            declared: &DECLARED,
+            decl_type: &DECL_TYPE,
             is_optional: false,
         }],
         false,
     );
-    compiled.map_err(|(Refusal::Compilation(why) | Refusal::Instantiation(why))| why)
+    compiled.map_err(
+        |(CompileError::Compilation(message) | CompileError::Instantiation(message))| message,
+    )
 }
 
-/// Our answer, in the form of upstream's.
-fn answer(text: &str) -> Value {
+/// Compiles and evaluates an expression, returning the result in the recorded format.
+fn evaluate(text: &str) -> Value {
     let program = match compile(text) {
         Ok(program) => program,
-        Err(why) => return json!({ "refused": why }),
+        Err(message) => return json!({ "refused": message }),
     };
-    let mut told = json!({ "type": program.result.to_string(), "estimate": program.estimate.saturating_add(20) });
+    let mut result = json!({ "type": program.output_type.to_string(), "estimate": program.estimated_cost.saturating_add(20) });
     let mut budget = Budget::default();
-    match program.run(&[Some(&SUBJECT["self"])], &mut budget) {
+    match program.eval(&[Some(&SUBJECT["self"])], &mut budget) {
         Ok(value) => {
-            (told["value"], told["cost"]) = (value, (Budget::default().cost - budget.cost).into())
+            (result["value"], result["cost"]) =
+                (value, (Budget::default().cost - budget.cost).into())
         }
-        Err(fault) => told["error"] = fault.to_string().into(),
+        Err(error) => result["error"] = error.to_string().into(),
     }
-    told
+    result
 }
 
 fn difference(theirs: &Value) -> Option<String> {
-    let ours = answer(theirs["text"].as_str()?);
+    let ours = evaluate(theirs["text"].as_str()?);
     let is_same = |name: &str| match (ours[name].as_str(), theirs[name].as_str()) {
-        (Some(one), Some(other))
-            if OTHER_WORDS
+        (Some(actual), Some(expected))
+            if EQUIVALENT_ERRORS
                 .iter()
-                .any(|words| one.contains(words.0) && other.contains(words.1)) =>
+                .any(|fragment| actual.contains(fragment.0) && expected.contains(fragment.1)) =>
         {
             true
         }
-        (Some(one), Some(other))
-            if OWN_WORDS
+        (Some(actual), Some(expected))
+            if PARTIAL_MATCHES
                 .iter()
-                .any(|words| one.contains(words) && other.contains(words)) =>
+                .any(|fragment| actual.contains(fragment) && expected.contains(fragment)) =>
         {
             true
         }
@@ -111,40 +115,47 @@ fn difference(theirs: &Value) -> Option<String> {
 }
 
 #[test]
-fn expressions_mean_and_cost_what_they_do_in_kubernetes() {
-    let mut differences: Vec<_> = ANSWERS.iter().filter_map(difference).collect();
+fn results_and_costs_match_kubernetes() {
+    let mut differences: Vec<_> = UPSTREAM_RESULTS.iter().filter_map(difference).collect();
     differences.sort_by_key(String::len);
     assert!(
         differences.is_empty(),
         "{} of {} differ:\n{}",
         differences.len(),
-        ANSWERS.len(),
+        UPSTREAM_RESULTS.len(),
         differences.join("\n")
     );
 }
 
-/// The test above has run them. With `--nocapture`, this one lists those that do not apply.
+/// The test above runs the cases. With `--nocapture`, this one lists those that are skipped.
 #[test]
-fn each_of_googles_cases_applies_or_says_why_not() {
+fn cel_spec_cases_apply_or_have_a_skip_reason() {
     let mut cases: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for one in ANSWERS.iter().filter(|one| one["case"].is_string()) {
+    for recorded in UPSTREAM_RESULTS
+        .iter()
+        .filter(|recorded| recorded["case"].is_string())
+    {
         cases
-            .entry(one["standing"].as_str().unwrap())
+            .entry(recorded["standing"].as_str().unwrap())
             .or_default()
-            .push(one["case"].as_str().unwrap());
+            .push(recorded["case"].as_str().unwrap());
     }
     let applying = cases.remove("it applies").unwrap().len();
-    for (why, names) in &cases {
-        eprintln!("{} cases: {why}:\n  {}", names.len(), names.join("\n  "));
+    for (message, names) in &cases {
+        eprintln!(
+            "{} cases: {message}:\n  {}",
+            names.len(),
+            names.join("\n  ")
+        );
     }
     assert!(applying > 1200, "only {applying} apply");
 }
 
 #[test]
-fn damaged_expressions_never_panic() {
-    let texts: Vec<Vec<char>> = ANSWERS
+fn mutated_expressions_never_panic() {
+    let texts: Vec<Vec<char>> = UPSTREAM_RESULTS
         .iter()
-        .filter_map(|one| Some(one["text"].as_str()?.chars().collect()))
+        .filter_map(|recorded| Some(recorded["text"].as_str()?.chars().collect()))
         .collect();
     let mut state = holdfast_testkit::seed();
     let mut below = |end: usize| {
@@ -164,12 +175,15 @@ fn damaged_expressions_never_panic() {
             other[from..].iter().copied().take(below(6)),
         );
         let text: String = text.into_iter().collect();
-        assert!(std::panic::catch_unwind(|| answer(&text)).is_ok(), "{text}");
+        assert!(
+            std::panic::catch_unwind(|| evaluate(&text)).is_ok(),
+            "{text}"
+        );
     }
 }
 
 #[test]
-fn expressions_that_are_too_deep_or_grow_too_fast_are_refused() {
+fn overly_deep_or_complex_expressions_are_rejected() {
     let nested =
         |open: &str, close: &str, depth| format!("{}1{}", open.repeat(depth), close.repeat(depth));
     for (open, close) in [
@@ -179,24 +193,25 @@ fn expressions_that_are_too_deep_or_grow_too_fast_are_refused() {
         ("true?1:", ""),
         ("-(", ")"),
     ] {
-        assert!(answer(&nested(open, close, 240))["value"].is_number());
+        assert!(evaluate(&nested(open, close, 240))["value"].is_number());
         assert!(
-            compile(&nested(open, close, 9000)).is_err_and(|why| why.contains("recursion limit"))
+            compile(&nested(open, close, 9000))
+                .is_err_and(|message| message.contains("recursion limit"))
         );
     }
     assert!(
         compile(&format!("[1]{}", ".map(a, {a: a})".repeat(60)))
-            .is_err_and(|why| why.contains("too complex"))
+            .is_err_and(|message| message.contains("too complex"))
     );
     assert!(
         compile(&format!("optional.of(1){}", ".optMap(a, a)".repeat(40)))
-            .is_err_and(|why| why.contains("too large"))
+            .is_err_and(|message| message.contains("too large"))
     );
-    assert!(compile(&["a"; 8000].join("||")).is_err_and(|why| why.len() < 200_000));
+    assert!(compile(&["a"; 8000].join("||")).is_err_and(|message| message.len() < 200_000));
 }
 
 #[test]
-fn work_and_memory_that_upstream_does_not_count_end_an_expression_too() {
+fn work_and_memory_limits_cover_gaps_in_the_cost_model() {
     let doubled = |step: &str| format!("[dyn([1])]{}", format!(".map(a, dyn({step}))").repeat(50));
     let object = json!({ "text": "a".repeat(1 << 20), "numbers": vec![1; 100_000] });
     for text in [
@@ -211,12 +226,15 @@ fn work_and_memory_that_upstream_does_not_count_end_an_expression_too() {
         "self.text.matches('(.{30}){30}b')".to_owned(),
         "'a'.matches(self.text)".to_owned(),
     ] {
-        let outcome = compile(&text)
+        let result = compile(&text)
             .unwrap()
-            .run(&[Some(&object)], &mut Budget::default());
+            .eval(&[Some(&object)], &mut Budget::default());
         assert!(
-            matches!(outcome, Err(Fault::TooExpensive | Fault::OutOfBudget)),
-            "{text}: {outcome:?}"
+            matches!(
+                result,
+                Err(EvalError::CostLimitExceeded | EvalError::OutOfBudget)
+            ),
+            "{text}: {result:?}"
         );
     }
 }
@@ -242,6 +260,6 @@ fn time_zones_apply_at_both_ends_of_the_calendar() {
             365,
         ),
     ] {
-        assert_eq!(answer(text)["value"], json!(expected), "{text}");
+        assert_eq!(evaluate(text)["value"], json!(expected), "{text}");
     }
 }

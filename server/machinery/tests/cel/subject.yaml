@@ -1,4 +1,4 @@
-# The object that the recorded expressions are about, and some that chance would not write.
+# The input of the recorded expressions, and hand-written expressions that the random generator would not produce.
 schema:
   type: object
   properties:

@@ -7,7 +7,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use holdfast_store::storage::data_dir;
+use holdfast_store::internal::storage::data_dir;
 use serde::{Deserialize, Serialize};
 
 use super::{BoxError, DevArgs};
@@ -201,7 +201,7 @@ impl DevDir {
             reject_foreign_files(&self.path, added)?;
             for name in self.topology.names() {
                 let data_dir = self.data_dir(&name);
-                if let Some(holder) = data_dir::holder(&data_dir) {
+                if let Some(holder) = data_dir::lock_holder(&data_dir) {
                     return Err(format!(
                         "{} is in use by {holder}; nothing is removed",
                         data_dir.display()

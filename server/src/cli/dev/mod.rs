@@ -17,9 +17,10 @@ use std::time::{Duration, Instant};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use futures_util::future::join_all;
+use holdfast_apiserver::pki::Pki;
 use holdfast_net::dialer::Dialer;
 use holdfast_net::tls::Tls;
-use holdfast_store::version::HOLDFAST_VERSION;
+use holdfast_store::internal::version::HOLDFAST_VERSION;
 use rustix::process::Signal;
 
 use self::dir::DevDir;
@@ -29,7 +30,6 @@ use self::restart::RestartArgs;
 use self::screen::Screen;
 use crate::cli::format::{Align, table};
 use crate::config::Config;
-use crate::resource::Pki;
 use crate::signals::Signals;
 
 /// How often the nodes are polled.
@@ -128,8 +128,8 @@ fn launch(args: &DevArgs) -> Result<ExitCode, BoxError> {
         &dir.certificates(),
         &[Config::default().services.first().into()],
     )
-    .and_then(|pki| pki.members());
-    let peers = Pki::open_authority(&dir.peer_certificates()).and_then(|pki| pki.members());
+    .and_then(|pki| pki.member_settings());
+    let peers = Pki::open_ca(&dir.peer_certificates()).and_then(|pki| pki.member_settings());
     let dialer = peers
         .and(certificates)
         .and_then(Tls::open)

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use holdfast_store::storage::data_dir;
+use holdfast_store::internal::storage::data_dir;
 
 use super::dir::{self, Topology};
 use super::{BoxError, DEFAULT_DIR};
@@ -38,7 +38,7 @@ pub(super) fn restart(args: &RestartArgs) -> Result<(), BoxError> {
     File::create(&restart_file)
         .map_err(|error| format!("cannot write {}: {error}", restart_file.display()))?;
     let deadline = Instant::now() + RESTART_TIMEOUT;
-    while restart_file.exists() || data_dir::holder(&path.join(name)).is_none() {
+    while restart_file.exists() || data_dir::lock_holder(&path.join(name)).is_none() {
         let still_running = running_topology(path).map(|_| ());
         let is_timed_out = Instant::now() >= deadline;
         if is_timed_out || still_running.is_err() {

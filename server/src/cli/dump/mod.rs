@@ -22,7 +22,7 @@ use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::WalError;
 use holdfast_state::wal::dump::{Content, EntryKind, Item};
 use holdfast_state::{LogId, Membership, Vote};
-use holdfast_store::storage::data_dir;
+use holdfast_store::internal::storage::data_dir;
 use prost::Message as _;
 use serde_json::{Value, json};
 
@@ -89,7 +89,7 @@ fn dump_log(args: &LogArgs) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    if let Some(holder) = data_dir::holder(&args.data_dir) {
+    if let Some(holder) = data_dir::lock_holder(&args.data_dir) {
         report(&format!(
             "{holder} is using this data directory: its latest writes may appear torn"
         ));
@@ -263,8 +263,8 @@ fn membership(payload: &[u8]) -> Value {
 
 fn command(command: &Command) -> Value {
     let mut line = json!({
-        "member": format!("{:x}", command.member),
-        "boot": command.boot,
+        "member": format!("{:x}", command.member_id),
+        "boot": command.boot_count,
         "sequence": command.sequence,
     });
     if !command.user.is_empty() {
@@ -312,7 +312,7 @@ fn command(command: &Command) -> Value {
             change: Some(change),
         })) => line["auth_change"] = auth_change(change),
         // Never print the token hash.
-        Some(Op::Login(_)) => line["login"] = json!({}),
+        Some(Op::Authenticate(_)) => line["login"] = json!({}),
         Some(
             Op::MemberChange(MemberChange { change: None })
             | Op::AuthChange(AuthChange { change: None }),
@@ -491,10 +491,10 @@ mod tests {
         let change = AuthChange {
             change: Some(auth_change::Change::AddUser(user)),
         };
-        let token = command::Login {
-            token: "secret".into(),
+        let token = command::Authenticate {
+            token_hash: "secret".into(),
         };
-        for op in [Op::AuthChange(change), Op::Login(token)] {
+        for op in [Op::AuthChange(change), Op::Authenticate(token)] {
             let line = command(&Command {
                 op: Some(op),
                 ..Command::default()
@@ -528,8 +528,8 @@ mod tests {
             }],
         };
         let line = command(&Command {
-            member: 0xab,
-            boot: 2,
+            member_id: 0xab,
+            boot_count: 2,
             sequence: 7,
             op: Some(Op::Txn(txn)),
             ..Command::default()

@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_store::storage::data_dir;
+use holdfast_store::internal::storage::data_dir;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StateArgs {
@@ -51,7 +51,7 @@ fn print(args: &StateArgs) -> Result<(), String> {
     use super::items::Printer;
 
     data_dir::existing_wal(&args.data_dir, None).map_err(|error| error.to_string())?;
-    if let Some(holder) = data_dir::holder(&args.data_dir) {
+    if let Some(holder) = data_dir::lock_holder(&args.data_dir) {
         return Err(format!(
             "{holder} is using {}, so the database cannot be read now: stop it, or copy the data directory and dump the copy",
             args.data_dir.display()
@@ -62,7 +62,7 @@ fn print(args: &StateArgs) -> Result<(), String> {
         format!(
             "cannot read the database in {}: {}",
             dir.display(),
-            holdfast_store::types::error_chain(&error)
+            holdfast_store::internal::types::error_chain(&error)
         )
     })?;
     let mut output = io::BufWriter::new(io::stdout().lock());

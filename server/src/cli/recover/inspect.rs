@@ -7,9 +7,9 @@ use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotMeta, Vote};
-use holdfast_store::raft::agreement::Agreement;
-use holdfast_store::raft::{StartError, agreement};
-use holdfast_store::storage::data_dir::{Identity, Recovering};
+use holdfast_store::internal::raft::reconcile::Reconciliation;
+use holdfast_store::internal::raft::{StartError, reconcile};
+use holdfast_store::internal::storage::data_dir::{Identity, RecoveryDir};
 
 use super::BoxError;
 
@@ -57,7 +57,7 @@ pub(super) struct Plan {
 
 impl Inspection {
     /// Reads the database and the log entries that follow it.
-    pub(super) fn read(dir: &Recovering) -> Result<Self, BoxError> {
+    pub(super) fn read(dir: &RecoveryDir) -> Result<Self, BoxError> {
         let database = DatabaseState::read(dir)?;
         let log = WalState::read(&RealFs::new(dir.wal()), database.applied())?;
         Self::from_parts(dir.identity(), dir.has_begun(), database, log)
@@ -71,11 +71,11 @@ impl Inspection {
     ) -> Result<Self, BoxError> {
         let applied = database.applied();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        let state = agreement::State {
+        let state = reconcile::StatePosition {
             applied,
             installed: database.installed,
         };
-        let agreed = agreement::judge(state, index(log.purged), index(log.last), |id| {
+        let agreed = reconcile::compare(state, index(log.purged), index(log.last), |id| {
             Ok::<_, StartError>(
                 log.entries
                     .get(&id.index)
@@ -90,7 +90,7 @@ impl Inspection {
         // Ignore a vote whose term is too high for any further election.
         let vote = log.vote.filter(|vote| vote.term <= LogId::MAX_VALUE);
         let vote = vote.map_or(0, |vote| vote.term);
-        if let Agreement::LogBeginsBehind(entry) = agreed {
+        if let Reconciliation::ResetLogAfter(entry) = agreed {
             return Ok(Self {
                 identity,
                 has_begun,
@@ -207,7 +207,7 @@ struct DatabaseState {
 }
 
 impl DatabaseState {
-    fn read(dir: &Recovering) -> Result<Self, BoxError> {
+    fn read(dir: &RecoveryDir) -> Result<Self, BoxError> {
         let path = dir.database()?;
         let read = || {
             let engine = holdfast_state::engine::rocks::RocksEngine::open_read_only(&path)?;
@@ -223,7 +223,7 @@ impl DatabaseState {
             })
         };
         read().map_err(|error: holdfast_state::StoreError| {
-            let error = holdfast_store::types::error_chain(&error);
+            let error = holdfast_store::internal::types::error_chain(&error);
             format!("cannot read the database in {}: {error}", path.display()).into()
         })
     }

@@ -32,7 +32,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use holdfast_store::storage::data_dir::{DataDirError, Recovering};
+use holdfast_store::internal::storage::data_dir::{DataDirError, RecoveryDir};
 
 use self::inspect::{Decision, Inspection};
 
@@ -73,7 +73,7 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
             let _ = writeln!(
                 io::stderr(),
                 "holdfast recover: {}",
-                holdfast_store::types::error_chain(&*error)
+                holdfast_store::internal::types::error_chain(&*error)
             );
             ExitCode::FAILURE
         }
@@ -83,9 +83,9 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
 fn recover(args: &RecoverArgs) -> Result<(), BoxError> {
     let data_dir = &args.data_dir;
     let opened = if args.dry_run {
-        Recovering::look(data_dir)
+        RecoveryDir::inspect(data_dir)
     } else {
-        Recovering::open(data_dir)
+        RecoveryDir::open(data_dir)
     };
     let mut dir = opened.map_err(|error| match error {
         DataDirError::InUse { path, holder } => BoxError::from(format!(

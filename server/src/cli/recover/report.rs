@@ -5,7 +5,7 @@ use std::path::Path;
 
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::LogId;
-use holdfast_store::storage::data_dir::Recovering;
+use holdfast_store::internal::storage::data_dir::RecoveryDir;
 
 use super::inspect::{Inspection, Plan};
 use crate::cli::format::{Align, table};
@@ -190,7 +190,7 @@ Before you proceed:
 }
 
 /// Describes the result and the next steps.
-pub(super) fn done(data_dir: &Path, dir: &Recovering, inspection: &Inspection) -> String {
+pub(super) fn done(data_dir: &Path, dir: &RecoveryDir, inspection: &Inspection) -> String {
     let own = inspection.own().cloned().unwrap_or_default();
     let url = own.peer_urls.first().map_or("http://HOST:2380", |url| url);
     let name = if own.name.is_empty() {
@@ -199,7 +199,7 @@ pub(super) fn done(data_dir: &Path, dir: &Recovering, inspection: &Inspection) -
         &own.name
     };
     let mut first = format!("holdfast --name {name} --data-dir {}", data_dir.display());
-    if dir.has_wal_elsewhere() {
+    if dir.has_external_wal() {
         let _ = write!(first, " --wal-dir {}", dir.wal().display());
     }
     format!(

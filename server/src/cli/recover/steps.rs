@@ -13,8 +13,8 @@ use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_state::fs::RealFs;
 use holdfast_state::wal::{Wal, WalOptions, Worker};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
-use holdfast_store::bootstrap::ids;
-use holdfast_store::storage::data_dir::Recovering;
+use holdfast_store::internal::bootstrap::ids;
+use holdfast_store::internal::storage::data_dir::RecoveryDir;
 use parking_lot::Mutex;
 use prost::Message as _;
 
@@ -46,7 +46,7 @@ pub(super) const STEPS: [Step; 5] = [
 
 /// Runs all steps. `now` is the time since the Unix epoch.
 pub(super) fn run_all(
-    dir: &mut Recovering,
+    dir: &mut RecoveryDir,
     inspection: &Inspection,
     plan: &Plan,
     now: Duration,
@@ -58,7 +58,7 @@ pub(super) fn run_all(
 
 pub(super) fn run_step(
     step: Step,
-    dir: &mut Recovering,
+    dir: &mut RecoveryDir,
     inspection: &Inspection,
     plan: &Plan,
     now: Duration,
@@ -83,7 +83,7 @@ pub(super) fn run_step(
     Ok(())
 }
 
-fn wal_options(dir: &Recovering) -> WalOptions {
+fn wal_options(dir: &RecoveryDir) -> WalOptions {
     WalOptions::new(dir.log_cluster_id(), dir.identity().member_id)
 }
 
@@ -111,7 +111,7 @@ pub(super) struct WalTail {
 
 impl WalTail {
     pub(super) fn new(
-        dir: &Recovering,
+        dir: &RecoveryDir,
         inspection: &Inspection,
         plan: &Plan,
         now: Duration,
@@ -120,8 +120,8 @@ impl WalTail {
         let term = inspection.term + 1;
         let remove =
             |(position, member): (usize, &holdfast_proto::etcd::etcdserverpb::Member)| Command {
-                member: own,
-                boot: dir.boot(),
+                member_id: own,
+                boot_count: dir.boot(),
                 sequence: position as u64 + 1,
                 op: Some(Op::MemberChange(MemberChange {
                     change: Some(Change::Remove(Remove { id: member.id })),

@@ -17,8 +17,8 @@ use holdfast_state::wal::{Wal, WalOptions};
 use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Membership, Options, Payload, StateMachine, Vote,
 };
-use holdfast_store::storage::data_dir::{DataDir, Identity};
-use holdfast_store::storage::peer_progress;
+use holdfast_store::internal::storage::data_dir::{DataDir, Identity};
+use holdfast_store::internal::storage::peer_progress;
 use prost::Message as _;
 
 use super::inspect::{Decision, Inspection, Plan};
@@ -51,7 +51,7 @@ fn member(path: &Path, entries: &[Entry], applied: usize, committed: usize) {
     let dir = open_dir(path).unwrap();
     let fs = Arc::new(RealFs::new(dir.wal()));
     let (log, worker, _) = Wal::open(fs, wal_options(&dir)).unwrap();
-    dir.note_log().unwrap();
+    dir.mark_wal_created().unwrap();
     let vote = Vote {
         term: 5,
         voted_for: Some(3),
@@ -147,7 +147,7 @@ fn one_of_three(path: &Path) -> Vec<Entry> {
 }
 
 fn inspect_dir(path: &Path) -> Result<Inspection, BoxError> {
-    Inspection::read(&Recovering::look(path)?)
+    Inspection::read(&RecoveryDir::inspect(path)?)
 }
 
 fn plan_for(inspection: &Inspection) -> Plan {
@@ -158,7 +158,7 @@ fn plan_for(inspection: &Inspection) -> Plan {
 }
 
 fn run_recovery(path: &Path) {
-    let mut dir = Recovering::open(path).unwrap();
+    let mut dir = RecoveryDir::open(path).unwrap();
     let inspection = Inspection::read(&dir).unwrap();
     let plan = plan_for(&inspection);
     steps::run_all(&mut dir, &inspection, &plan, NOW * 2).unwrap();
@@ -266,7 +266,7 @@ fn a_recovery_can_be_repeated_after_a_crash_between_any_two_steps() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let entries = one_of_three(path);
-        let mut recovering = Recovering::open(path).unwrap();
+        let mut recovering = RecoveryDir::open(path).unwrap();
         let inspection = Inspection::read(&recovering).unwrap();
         let plan = plan_for(&inspection);
         for &step in &STEPS[..done] {
@@ -277,7 +277,7 @@ fn a_recovery_can_be_repeated_after_a_crash_between_any_two_steps() {
         match open_dir(path) {
             Ok(dir) if done <= begin => assert_eq!(dir.identity(), IDENTITY),
             Ok(dir) => assert!(done == STEPS.len(), "{done}: {:?}", dir.identity()),
-            Err(DataDirError::Recovering(_)) => {
+            Err(DataDirError::RecoveryIncomplete(_)) => {
                 assert!((begin + 1..STEPS.len()).contains(&done));
             }
             Err(error) => panic!("{done}: {error}"),
@@ -299,7 +299,7 @@ fn a_recovery_can_be_repeated_after_a_crash_during_the_append() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path();
         let entries = one_of_three(path);
-        let mut recovering = Recovering::open(path).unwrap();
+        let mut recovering = RecoveryDir::open(path).unwrap();
         let inspection = Inspection::read(&recovering).unwrap();
         let plan = plan_for(&inspection);
         run_step(Step::Begin, &mut recovering, &inspection, &plan, NOW).unwrap();
@@ -399,7 +399,7 @@ fn locked_corrupt_or_empty_data_dir_is_rejected() {
     };
     let recover_error = |path: &Path| recover(&args(path)).unwrap_err().to_string();
     let missing = path.join("missing");
-    assert!(recover_error(&missing).contains("no data folder at"));
+    assert!(recover_error(&missing).contains("no data directory at"));
     assert!(!missing.exists());
 
     let entries = one_of_three(path);

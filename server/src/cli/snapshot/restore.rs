@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use holdfast_net::url::check_peer;
-use holdfast_store::backup::Failure;
-use holdfast_store::backup::restore::{self, Options};
-use holdfast_store::bootstrap::Config;
+use holdfast_store::internal::backup::BackupError;
+use holdfast_store::internal::backup::restore::{self, Options};
+use holdfast_store::internal::bootstrap::Config;
 
 use super::reporter;
 use crate::cli::usage_error;
@@ -77,7 +77,7 @@ impl RestoreArgs {
     }
 }
 
-pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), Failure> {
+pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), BackupError> {
     let options = Options {
         skips_hash_check: args.skip_hash_check,
         bump_revision: args.bump_revision,

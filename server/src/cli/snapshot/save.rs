@@ -18,7 +18,7 @@ use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
 
-use super::{Failure, Progress, file, log};
+use super::{BackupError, Progress, file, log};
 use crate::cli::connect::describe_connect_error;
 use crate::cli::format::format_bytes;
 
@@ -28,7 +28,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Saves a snapshot of the member. The file is renamed to its final name only when it is complete.
-pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result<(), Failure> {
+pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result<(), BackupError> {
     let dialer = Dialer::new(tls.cloned().map(Tls::open).transpose()?);
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
@@ -69,13 +69,13 @@ pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result
 }
 
 /// Syncs the file and verifies its trailing digest.
-fn check(part: &Path, out: &File) -> Result<(), Failure> {
+fn check(part: &Path, out: &File) -> Result<(), BackupError> {
     out.sync_all()?;
     file::digest(part, &file::open(part)?, false, &mut super::reporter()).map(drop)
 }
 
 /// Streams the snapshot into `out`. Returns the server version.
-async fn fetch(dialer: &Dialer, endpoint: &str, out: &mut File) -> Result<String, Failure> {
+async fn fetch(dialer: &Dialer, endpoint: &str, out: &mut File) -> Result<String, BackupError> {
     let connecting = tokio::time::timeout(CONNECT_TIMEOUT, dialer.connect(endpoint)).await;
     let connected =
         connecting.map_err(|_| format!("cannot connect to {endpoint} in {CONNECT_TIMEOUT:?}"))?;
@@ -96,7 +96,7 @@ async fn fetch(dialer: &Dialer, endpoint: &str, out: &mut File) -> Result<String
     let response = tokio::select! {
         // If the connection has failed, its error is more informative than the request's.
         biased;
-        ended = &mut connection => return Err(connect_error(dialer::reason(ended)).into()),
+        ended = &mut connection => return Err(connect_error(dialer::close_reason(ended)).into()),
         response = client.send_request(request) => response?,
     };
     tokio::spawn(connection);
@@ -143,7 +143,7 @@ async fn fetch(dialer: &Dialer, endpoint: &str, out: &mut File) -> Result<String
 }
 
 /// Removes the first complete gRPC message from the buffer.
-fn next_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, Failure> {
+fn next_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, BackupError> {
     let Some(prefix) = buffer.first_chunk::<{ codec::PREFIX_LEN }>() else {
         return Ok(None);
     };
@@ -158,7 +158,7 @@ fn next_message(buffer: &mut BytesMut) -> Result<Option<Bytes>, Failure> {
     Ok(Some(buffer.split_to(len).freeze()))
 }
 
-fn check_grpc_status(endpoint: &str, headers: &HeaderMap) -> Result<(), Failure> {
+fn check_grpc_status(endpoint: &str, headers: &HeaderMap) -> Result<(), BackupError> {
     match headers.get("grpc-status").map(|status| status.as_bytes()) {
         None | Some(b"0") => Ok(()),
         Some(status) => {

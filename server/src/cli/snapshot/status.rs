@@ -8,7 +8,7 @@ use holdfast_state::backup::bolt::read::Database;
 use holdfast_state::backup::status::{Status, status};
 use serde_json::json;
 
-use super::{Failure, Progress, file};
+use super::{BackupError, Progress, file};
 use crate::cli::format::format_bytes;
 
 const TITLES: [&str; 5] = ["HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"];
@@ -22,7 +22,7 @@ pub(crate) enum OutputFormat {
 }
 
 /// Verifies a snapshot file and prints its status.
-pub(super) fn run(path: &Path, format: OutputFormat) -> Result<(), Failure> {
+pub(super) fn run(path: &Path, format: OutputFormat) -> Result<(), BackupError> {
     let file = file::open(path)?;
     if file::has_digest(file.metadata()?.len()) {
         file::digest(path, &file, false, &mut super::reporter())?;

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_etcd::service::error;
+use holdfast_etcd::grpc;
 use holdfast_net::dialer;
 use holdfast_net::dialer::{Channel, Connection, Dialer};
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
@@ -104,7 +104,7 @@ impl Endpoint {
                     match (status.code(), status.message()) {
                         (Code::Unimplemented, _) => EndpointError::OtherService,
                         (code, "") => EndpointError::Failed(code.to_string()),
-                        (_, text) if text == error::Status::from(AuthError::UserEmpty).text() => {
+                        (_, text) if text == grpc::Status::from(AuthError::UserEmpty).message() => {
                             EndpointError::Unauthenticated
                         }
                         (_, message) => EndpointError::Failed(message.to_owned()),

@@ -130,6 +130,6 @@ fn auth_webhooks_are_not_cached_and_fail_closed() {
     api.send(&get(PODS).bearer(&token)).assert_error_contains(
         500,
         "InternalError",
-        "nobody could decide",
+        "could not be authorized",
     );
 }

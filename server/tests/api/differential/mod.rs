@@ -188,6 +188,12 @@ fn difference(path: &str, expected: &Value, actual: &Value) -> Option<String> {
     let version = expected["apiVersion"].as_str().unwrap_or_default();
     match (expected, actual) {
         _ if expected == actual => None,
+        // The details of a regexp syntax error come from the regexp library, so they are not compared.
+        (Value::String(one), Value::String(other))
+            if without_regexp_details(one) == without_regexp_details(other) =>
+        {
+            None
+        }
         (Value::Object(one), Value::Object(other)) if expected["code"] == actual["code"] => one
             .keys()
             .chain(other.keys())
@@ -214,6 +220,17 @@ fn recording(name: &str) -> PathBuf {
     ]
     .iter()
     .collect()
+}
+
+/// Splits a serialized cause into the parts before and after the details of a regexp syntax error.
+fn without_regexp_details(cause: &str) -> (&str, &str) {
+    match cause.split_once("error parsing regexp: ") {
+        Some((before, rest)) => (
+            before,
+            rest.rfind("\",\"reason\"").map_or("", |end| &rest[end..]),
+        ),
+        None => (cause, ""),
+    }
 }
 
 /// Writes a recording, if `RECORD` is set.

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_machinery::scheme::schema::Schemas;
-use holdfast_machinery::serializer::decode::{Media, decode};
+use holdfast_machinery::scheme::schema::Models;
+use holdfast_machinery::serializer::decode::{MediaType, decode};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -55,7 +55,7 @@ fn read_objects(path: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let documents = text
         .split("\n---")
-        .filter_map(|one| decode(Media::Yaml, one.as_bytes(), Schemas::builtin(), None).ok());
+        .filter_map(|one| decode(MediaType::Yaml, one.as_bytes(), Models::builtin(), None).ok());
     documents
         .map(|one| serde_json::to_value(one.value).unwrap())
         .filter(Value::is_object)

@@ -784,7 +784,7 @@
     err: |
       The CustomResourceDefinition "things.tabs.$NS.example.com" is invalid:
       * spec.validation.openAPIV3Schema.properties[spec].properties[b].items: Required value: must be specified
-      * spec.validation.openAPIV3Schema.properties[spec].properties[c].pattern: Invalid value: "(": must be a valid regular expression, but isn't: error parsing regexp: missing closing ): `(`
+      * spec.validation.openAPIV3Schema.properties[spec].properties[c].pattern: Invalid value: "(": must be a valid regular expression, but isn't: error parsing regexp: unclosed group
       * spec.validation.openAPIV3Schema.properties[spec].type: Required value: must not be empty for specified object fields
       * spec.validation.openAPIV3Schema.type: Required value: must not be empty at the root
       * spec.subresources.scale.specReplicasPath: Invalid value: ".replicas": should be a json path under .spec

@@ -95,7 +95,7 @@
       Events:
         Type     Reason            Age    From      Message
         ----     ------            ----   ----      -------
-        Warning  FailedScheduling  <age>  holdfast  no scheduler runs, so nothing gives this pod a node. <any>
+        Warning  FailedScheduling  <age>  holdfast  no scheduler is running to assign this pod to a node. <any>
 
 - name: a service
   steps:

@@ -91,10 +91,10 @@ fn ui_shows_members_resources_changes_and_object_history() {
     let mut browser = Browser::start();
 
     browser.open(&api.url());
-    browser.wait_for(&has_row("nodes", &["default", "leader", "KiB"]));
+    browser.wait_for(&has_row("members", &["default", "leader", "KiB"]));
     browser.wait_for("document.querySelector('#state').innerText === 'live'");
-    let kinds = "[...document.querySelectorAll('#kinds .kinds button')].map((kind) => kind.innerText.replace(/\\s+/g, ' ').trim())";
-    browser.wait_for(&format!("{kinds}.includes('ConfigMap 2')"));
+    let resources = "[...document.querySelectorAll('#resources .resources button')].map((button) => button.innerText.replace(/\\s+/g, ' ').trim())";
+    browser.wait_for(&format!("{resources}.includes('ConfigMap 2')"));
     browser.wait_for(&has_row(
         "changes",
         &["added", "ConfigMap", "default/paint"],
@@ -107,7 +107,7 @@ fn ui_shows_members_resources_changes_and_object_history() {
     let revision = changed["metadata"]["resourceVersion"].as_str().unwrap();
     let modified = ["modified", "ConfigMap", "default/paint", revision];
     browser.wait_for(&has_row("changes", &modified));
-    browser.wait_for(&format!("{kinds}.includes('ConfigMap 3')"));
+    browser.wait_for(&format!("{resources}.includes('ConfigMap 3')"));
     let latest = browser.evaluate(&format!("{}[0]", rows("changes")));
     assert!(
         latest.as_str().unwrap().contains("default/brush"),
@@ -144,7 +144,7 @@ fn ui_shows_members_resources_changes_and_object_history() {
     browser.wait_for("document.querySelectorAll('#object .versions > li').length === 3");
     browser.wait_for(&has_row("changes", &["deleted", "default/paint"]));
     browser.evaluate(
-        "document.querySelectorAll('#object details').forEach((one) => { one.open = true; })",
+        "document.querySelectorAll('#object details').forEach((details) => { details.open = true; })",
     );
     browser.wait_for("document.querySelector('#object').innerText.includes('<img src=x onerror')");
     assert_eq!(
@@ -154,8 +154,8 @@ fn ui_shows_members_resources_changes_and_object_history() {
     assert_eq!(browser.evaluate("document.title"), "Holdfast");
 
     // Clicking a kind lists its objects.
-    browser.evaluate("[...document.querySelectorAll('#kinds button')].find((kind) => kind.innerText.includes('ConfigMap')).click()");
-    browser.wait_for("document.querySelector('#kinds .objects')?.innerText.startsWith('default/brush\\nkube-system/')");
+    browser.evaluate("[...document.querySelectorAll('#resources button')].find((button) => button.innerText.includes('ConfigMap')).click()");
+    browser.wait_for("document.querySelector('#resources .objects')?.innerText.startsWith('default/brush\\nkube-system/')");
     browser.evaluate("document.querySelector('#filter').value = 'brush'; document.querySelector('#filter').dispatchEvent(new Event('input'))");
     assert_eq!(browser.evaluate(&format!("{}.length", rows("changes"))), 1);
 
@@ -193,14 +193,14 @@ fn ui_shows_all_members_and_marks_unreachable_ones() {
         "{}/#/registry/configmaps/default/paint",
         apis[serving].url()
     ));
-    browser.wait_for(&has_row("nodes", &["leader"]));
-    browser.wait_for(&has_row("nodes", &[names[serving], "this page", "KiB"]));
-    browser.wait_for(&has_row("nodes", &[names[other], "KiB"]));
+    browser.wait_for(&has_row("members", &["leader"]));
+    browser.wait_for(&has_row("members", &[names[serving], "this member", "KiB"]));
+    browser.wait_for(&has_row("members", &[names[other], "KiB"]));
     browser.wait_for("document.querySelectorAll('#object .versions > li').length === 3");
 
     cluster.kill(other);
     browser.wait_for(&has_row(
-        "nodes",
+        "members",
         &[names[other], "down", "connection refused"],
     ));
     assert_eq!(browser.errors(), Vec::<String>::new());
@@ -235,7 +235,7 @@ fn ui_explains_pending_objects_and_hides_secret_values() {
         &json!({
             "apiVersion": "v1",
             "kind": "Secret",
-            "metadata": { "name": "door", "annotations": { "copy": "password:\nc2VzYW1l" } },
+            "metadata": { "name": "credentials", "annotations": { "copy": "password:\nc2VzYW1l" } },
             "stringData": { "password": "sesame" },
         }),
     );
@@ -249,13 +249,16 @@ fn ui_explains_pending_objects_and_hides_secret_values() {
             "involvedObject": { "kind": "ReplicaSet", "name": "web-1", "namespace": "default" },
             "type": "Warning",
             "reason": "FailedCreate",
-            "message": "no room",
+            "message": "exceeded quota",
         }),
     );
     let mut browser = Browser::start();
     browser.open(&format!("{}/#/registry/deployments/default/web", api.url()));
     let reasons = "document.querySelector('#object .reasons').innerText";
-    for reason in ["0 of 2 replicas are available.", "FailedCreate: no room"] {
+    for reason in [
+        "0 of 2 replicas are available.",
+        "FailedCreate: exceeded quota",
+    ] {
         browser.wait_for(&format!("{reasons}.includes('{reason}')"));
     }
     let scale = json!({ "metadata": { "name": "web" }, "spec": { "replicas": 7 } });
@@ -268,8 +271,8 @@ fn ui_explains_pending_objects_and_hides_secret_values() {
         "document.querySelector('#object .by')?.innerText === 'by kubernetes-admin with scaler'",
     );
     browser.evaluate("document.querySelector('#object details').open = true");
-    browser.wait_for("document.querySelector('#object .added[data-owners=scaler]')?.innerText.includes('replicas: 7')");
-    browser.evaluate("location.hash = '#/registry/secrets/default/door'");
+    browser.wait_for("document.querySelector('#object .added[data-managers=scaler]')?.innerText.includes('replicas: 7')");
+    browser.evaluate("location.hash = '#/registry/secrets/default/credentials'");
     let shown = "document.querySelector('#object').innerText";
     browser.wait_for(&format!("{shown}.includes('password: (hidden)')"));
     assert_eq!(
@@ -312,13 +315,13 @@ fn key_history_is_complete_and_paginated() {
 
     let key = "/holdfast/history?key=/registry/configmaps/default/paint";
     let history = api.get(key);
-    let kinds: Vec<&str> = history["versions"]
+    let types: Vec<&str> = history["versions"]
         .as_array()
         .unwrap()
         .iter()
         .map(|version| version["type"].as_str().unwrap())
         .collect();
-    assert_eq!(kinds, ["ADDED", "DELETED", "MODIFIED", "ADDED"]);
+    assert_eq!(types, ["ADDED", "DELETED", "MODIFIED", "ADDED"]);
     assert_eq!(history["versions"][2]["object"]["data"]["colour"], "2");
     assert_eq!(
         (&history["kind"], &history["hasMore"]),
@@ -388,7 +391,7 @@ fn unauthorized_browser_gets_instructions_but_no_data() {
         "page.js",
         "history?key=/registry/secrets/",
     ] {
-        let fetched = format!("fetch('/holdfast/{path}').then((answer) => answer.status)");
+        let fetched = format!("fetch('/holdfast/{path}').then((response) => response.status)");
         assert_eq!(browser.evaluate(&fetched), 403, "{path}");
     }
 }

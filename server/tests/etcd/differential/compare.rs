@@ -34,7 +34,7 @@ pub(crate) const EXCEPTIONS: &[Exception] = &[
         covers: has_extra_prev_kv,
     },
     Exception {
-        name: "`HashKV` of a revision that was compacted at",
+        name: "`HashKV` at the revision of a compaction",
         covers: is_cached_hash,
     },
 ];

@@ -31,7 +31,7 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
 
     // The soft limit is raised to the hard one.
     let mut node = Node::start_under(&["prlimit", "--nofile=100:200"], copy.path(), &FLAGS);
-    node.wait_for_log("few files may be open");
+    node.wait_for_log("the open file limit is low");
     let client = connect(&node).await;
     assert!(read_all(&client).await.unwrap() == template.expected);
     // Each client has its own connection. If no slot is free, it waits until an idle connection is evicted.
@@ -61,7 +61,7 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
         .iter()
         .filter_map(|(_, response)| response.as_ref().err());
     assert_eq!(errors.map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
-    node.wait_for_log("too many connections; those that were idle for longest are closed");
+    node.wait_for_log("too many connections; closing the longest idle ones");
     for number in 0..50 {
         client.put("after", format!("{number}")).await.unwrap();
     }

@@ -39,7 +39,7 @@ async fn scrub_detects_corruption_in_unread_data() {
     let reason = stop_reason(Node::launch(&[], copy.path(), &flags));
     for fragment in [
         "the scrub: ",
-        "the state database is damaged",
+        "the state database is corrupt",
         &file_name(table),
         "restore from a snapshot",
     ] {

@@ -219,14 +219,13 @@ impl Outcome {
 }
 
 /// An actionable error message contains one of these.
-pub(crate) const ADVICE: [&str; 7] = [
+pub(crate) const ADVICE: [&str; 6] = [
     "restore",
-    "put the newer one back",
-    "choose another folder",
-    "wrong data folder",
+    "choose another directory",
+    "wrong data directory",
     "start the newer version",
     "start it with that version",
-    "look at the disk",
+    "check the disk",
 ];
 
 /// Starts a node on the data directory and compares all its data with `expected`.

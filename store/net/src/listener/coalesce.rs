@@ -1,7 +1,8 @@
-//! Gathers the frames that an HTTP/2 connection writes in one turn of its task, and sends them together.
+//! Coalesces the frames that an HTTP/2 connection writes during one poll of its task into a single write.
 //!
-//! The library writes and flushes each frame of 256 bytes or more on its own. That is a system call, a TLS record and a
-//! wake-up of the client for every answer and every event. Nothing waits for a timer here: the bytes leave when the turn ends.
+//! h2 writes and flushes each frame of 256 bytes or more separately. That costs a system call, a TLS record and a
+//! client wake-up for every response and every event. No timer is involved: the buffer is flushed when the poll
+//! returns.
 
 use std::future::{Future, poll_fn};
 use std::io::{self, IoSlice};
@@ -12,38 +13,38 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The most bytes that are gathered. Writes of more than half of this are not copied.
-const MOST: usize = 32 * 1024;
+/// The maximum buffer size. Writes larger than half of it bypass the buffer.
+const MAX_BUFFER_BYTES: usize = 32 * 1024;
 
-/// A stream whose short writes wait until the end of the turn. Use it only within [`Gathering::run`].
-pub(super) struct Gathering<S>(Arc<Mutex<State<S>>>);
+/// A stream that buffers small writes until the current poll returns. Use it only within [`Coalescing::run`].
+pub(super) struct Coalescing<S>(Arc<Mutex<State<S>>>);
 
 struct State<S> {
     stream: S,
-    gathered: Vec<u8>,
-    /// How much of that the stream has taken.
-    taken: usize,
+    buffer: Vec<u8>,
+    /// How much of the buffer has been written to the stream.
+    written: usize,
     /// Whether anything was written since the last flush.
     is_unflushed: bool,
 }
 
 impl<S: AsyncWrite + Unpin> State<S> {
-    fn pass_on(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.taken < self.gathered.len() {
-            let rest = &self.gathered[self.taken..];
+    fn write_buffer(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.written < self.buffer.len() {
+            let rest = &self.buffer[self.written..];
             match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                count => self.taken += count,
+                count => self.written += count,
             }
         }
         // An idle connection keeps no buffer.
-        (self.gathered, self.taken) = (Vec::new(), 0);
+        (self.buffer, self.written) = (Vec::new(), 0);
         Poll::Ready(Ok(()))
     }
 
     fn send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.is_unflushed {
-            ready!(self.pass_on(context))?;
+            ready!(self.write_buffer(context))?;
             ready!(Pin::new(&mut self.stream).poll_flush(context))?;
             self.is_unflushed = false;
         }
@@ -51,25 +52,25 @@ impl<S: AsyncWrite + Unpin> State<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> Gathering<S> {
-    /// Runs the work that `make` makes of a stream, and sends what it has written after each of its turns.
+impl<S: AsyncWrite + Unpin> Coalescing<S> {
+    /// Runs the future that `build` creates from the stream, and flushes its writes after each poll.
     pub(super) async fn run<F: Future>(
         stream: S,
-        make: impl FnOnce(Self) -> F,
+        build: impl FnOnce(Self) -> F,
     ) -> io::Result<F::Output> {
         let state = Arc::new(Mutex::new(State {
             stream,
-            gathered: Vec::new(),
-            taken: 0,
+            buffer: Vec::new(),
+            written: 0,
             is_unflushed: false,
         }));
-        let mut work = pin!(make(Self(state.clone())));
+        let mut task = pin!(build(Self(state.clone())));
         poll_fn(|context| {
-            // What is left from the last turn comes first: the work may use up the task's budget again.
+            // Flush the remainder of the last poll first: the future may exhaust the task's cooperative budget again.
             let _ = state.lock().send(context)?;
-            let done = work.as_mut().poll(context);
+            let done = task.as_mut().poll(context);
             let sent = state.lock().send(context);
-            // Work that ends in order has shut the stream down, and so has sent everything.
+            // A future that completes normally has shut the stream down, which flushed everything.
             if done.is_pending() {
                 let _ = sent?;
             }
@@ -79,7 +80,7 @@ impl<S: AsyncWrite + Unpin> Gathering<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -89,7 +90,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -101,26 +102,26 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        pieces: &[IoSlice<'_>],
+        chunks: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let state = &mut *self.0.lock();
-        let length: usize = pieces.iter().map(|piece| piece.len()).sum();
-        let is_long = length > MOST / 2;
-        if is_long || state.gathered.len() + length > MOST {
-            ready!(state.pass_on(context))?;
+        let length: usize = chunks.iter().map(|chunk| chunk.len()).sum();
+        let is_long = length > MAX_BUFFER_BYTES / 2;
+        if is_long || state.buffer.len() + length > MAX_BUFFER_BYTES {
+            ready!(state.write_buffer(context))?;
         }
         state.is_unflushed = true;
         if is_long {
-            return Pin::new(&mut state.stream).poll_write_vectored(context, pieces);
+            return Pin::new(&mut state.stream).poll_write_vectored(context, chunks);
         }
-        // One answer gets the room that it needs, and several get all of it.
-        let room = match state.gathered.len() {
+        // Allocate exactly for a single response, and the full buffer once a second one follows.
+        let additional = match state.buffer.len() {
             0 => length,
-            gathered => MOST - gathered,
+            buffer => MAX_BUFFER_BYTES - buffer,
         };
-        state.gathered.reserve_exact(room);
-        for piece in pieces {
-            state.gathered.extend_from_slice(piece);
+        state.buffer.reserve_exact(additional);
+        for chunk in chunks {
+            state.buffer.extend_from_slice(chunk);
         }
         Poll::Ready(Ok(length))
     }
@@ -150,59 +151,70 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_writes_of_a_turn_leave_together_when_it_ends() {
-        let (near, mut far) = duplex(1024);
-        let work = async |mut stream: Gathering<_>| {
+    async fn writes_of_one_poll_are_sent_together() {
+        let (local, mut remote) = duplex(1024);
+        let task = async |mut stream: Coalescing<_>| {
             let mut seen = [0; 8];
             for text in [b"ab", b"cd"] {
                 stream.write_all(text).await.unwrap();
                 stream.flush().await.unwrap();
-                assert!(far.read(&mut seen).now_or_never().is_none());
+                assert!(remote.read(&mut seen).now_or_never().is_none());
             }
-            assert_eq!(far.read(&mut seen).await.unwrap(), 4);
+            assert_eq!(remote.read(&mut seen).await.unwrap(), 4);
         };
-        Gathering::run(near, work).await.unwrap();
+        Coalescing::run(local, task).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_slow_reader_gets_short_and_long_writes_in_their_order() {
-        let (near, mut far) = duplex(700);
-        let lengths = [1, 300, MOST / 2, MOST / 2, 9, MOST / 2 + 1, 5, 3 * MOST, 2];
-        let pieces: Vec<_> = (0u8..)
+        let (local, mut remote) = duplex(700);
+        let lengths = [
+            1,
+            300,
+            MAX_BUFFER_BYTES / 2,
+            MAX_BUFFER_BYTES / 2,
+            9,
+            MAX_BUFFER_BYTES / 2 + 1,
+            5,
+            3 * MAX_BUFFER_BYTES,
+            2,
+        ];
+        let chunks: Vec<_> = (0u8..)
             .zip(lengths)
             .map(|(byte, length)| vec![byte; length])
             .collect();
-        let work = async |mut stream: Gathering<_>| {
-            for piece in &pieces {
-                stream.write_all(piece).await.unwrap();
+        let task = async |mut stream: Coalescing<_>| {
+            for chunk in &chunks {
+                stream.write_all(chunk).await.unwrap();
             }
             stream.shutdown().await.unwrap();
         };
         let mut seen = Vec::new();
-        let (ran, read) = tokio::join!(Gathering::run(near, work), far.read_to_end(&mut seen));
-        assert!(ran.is_ok() && read.is_ok() && seen == pieces.concat());
+        let (ran, read) = tokio::join!(Coalescing::run(local, task), remote.read_to_end(&mut seen));
+        assert!(ran.is_ok() && read.is_ok() && seen == chunks.concat());
     }
 
     #[tokio::test]
-    async fn a_client_that_reads_nothing_stops_the_writer() {
-        let (near, _far) = duplex(100);
+    async fn a_client_that_does_not_read_blocks_the_writer() {
+        let (local, _far) = duplex(100);
         let mut written = 0;
-        let work = async |mut stream: Gathering<_>| {
-            while written < 10 * MOST {
+        let task = async |mut stream: Coalescing<_>| {
+            while written < 10 * MAX_BUFFER_BYTES {
                 written += stream.write(&[0; 100]).await.unwrap();
             }
         };
-        let ran = tokio::time::timeout(Duration::from_millis(50), Gathering::run(near, work)).await;
-        assert!(ran.is_err() && written <= MOST + 100);
+        let ran =
+            tokio::time::timeout(Duration::from_millis(50), Coalescing::run(local, task)).await;
+        assert!(ran.is_err() && written <= MAX_BUFFER_BYTES + 100);
     }
 
     #[tokio::test]
-    async fn the_work_ends_when_its_bytes_cannot_be_sent() {
-        let (near, _) = duplex(100);
-        let work = async |mut stream: Gathering<_>| {
+    async fn the_task_ends_on_a_write_error() {
+        let (local, _) = duplex(100);
+        let task = async |mut stream: Coalescing<_>| {
             stream.write_all(b"a").await.unwrap();
             std::future::pending::<()>().await;
         };
-        assert!(Gathering::run(near, work).await.is_err());
+        assert!(Coalescing::run(local, task).await.is_err());
     }
 }

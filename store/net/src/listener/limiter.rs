@@ -1,5 +1,5 @@
-//! Places for connections: idle connections make room for new ones, and the last places are for this machine. Long
-//! answers take turns, so that short ones need not wait for all of them. No connection can open requests without end.
+//! Limits connections and open requests. Idle connections are evicted first, and a few slots are reserved for loopback.
+//! Large responses yield periodically, so that they do not starve small ones.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,288 +14,293 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 
-/// One place in this many is kept free, but at least [`LEAST_FREE`].
-const FREE: usize = 16;
-const LEAST_FREE: usize = 4;
+/// One in this many slots is kept free, but at least [`MIN_HEADROOM`].
+const HEADROOM_DIVISOR: usize = 16;
+const MIN_HEADROOM: usize = 4;
 
-/// A connection that was idle for fewer milliseconds may have a request on its way.
-const SETTLED: u64 = 50;
+/// A connection that has been idle for less than this may have a request in flight, and is not evicted.
+const MIN_IDLE_MS: u64 = 50;
 
-/// Requests that may be open on the connections of one shard. Each takes some KiB, even if its client sends nothing.
-const MOST_OPEN: u32 = 100_000;
+/// The maximum number of open requests per shard. Each takes a few KiB, even if its client sends nothing.
+const MAX_OPEN_REQUESTS: u32 = 100_000;
 
-/// Requests that each connection may have open, however many others have.
-const FEW_OPEN: u32 = 16;
+/// The number of open requests that every connection may have, regardless of the others.
+const GUARANTEED_REQUESTS: u32 = 16;
 
-/// Shortest time between two searches for idle connections, and between two warnings about too many connections.
-const LOOK: Duration = Duration::from_millis(10);
-const TELL: Duration = Duration::from_secs(10);
+/// The minimum intervals between scans for idle connections, and between warnings about too many connections.
+const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// All places of a listener.
-pub(super) struct Places {
-    most: u32,
-    /// The free places.
+/// The connection slots of a listener.
+pub(super) struct ConnectionLimiter {
+    max: u32,
+    /// The free slots.
     slots: Arc<Semaphore>,
-    turns: Arc<Semaphore>,
-    /// The open requests of each shard.
+    send_permits: Arc<Semaphore>,
+    /// The number of open requests per shard.
     open: Vec<Arc<AtomicU32>>,
-    begun: Instant,
-    taken: Mutex<Taken>,
+    epoch: Instant,
+    registry: Mutex<Registry>,
 }
 
 #[derive(Default)]
-struct Taken {
-    connections: BTreeMap<u64, Arc<Usage>>,
+struct Registry {
+    connections: BTreeMap<u64, Arc<ConnectionState>>,
     next: u64,
-    /// When idle connections were last searched for.
-    searched: Option<Instant>,
-    told: Option<Instant>,
+    /// When the last scan for idle connections ran.
+    last_scan: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
-/// What a connection does.
-pub(super) struct Usage {
-    begun: Instant,
-    turns: Arc<Semaphore>,
-    /// Requests that have not been answered to their end.
+/// The activity of a connection.
+pub(super) struct ConnectionState {
+    epoch: Instant,
+    send_permits: Arc<Semaphore>,
+    /// The number of requests whose response is not complete.
     requests: AtomicU32,
-    /// The same for all connections of the shard.
+    /// The same count for all connections of the shard.
     open: Arc<AtomicU32>,
-    /// Milliseconds after `begun`.
+    /// Milliseconds since `epoch`.
     idle_since: AtomicU64,
-    is_to_leave: AtomicBool,
-    is_cut: AtomicBool,
-    leave: Notify,
+    is_evicted: AtomicBool,
+    is_aborted: AtomicBool,
+    eviction: Notify,
 }
 
-impl Usage {
-    /// Whether the connection is to end without a word.
-    pub(super) fn is_cut(&self) -> bool {
-        self.is_cut.load(Ordering::Relaxed)
+impl ConnectionState {
+    /// Returns whether the connection must close without a graceful shutdown.
+    pub(super) fn is_aborted(&self) -> bool {
+        self.is_aborted.load(Ordering::Relaxed)
     }
 
-    /// Whether a request is being answered.
+    /// Returns whether a request is in progress.
     pub(super) fn is_busy(&self) -> bool {
         self.requests.load(Ordering::Relaxed) > 0
     }
 }
 
-/// A free place, for the next connection.
-pub(super) struct Room(OwnedSemaphorePermit);
+/// A free slot, reserved for the next connection.
+pub(super) struct ConnectionPermit(OwnedSemaphorePermit);
 
-/// The place of one connection.
-pub(super) struct Place {
-    places: Arc<Places>,
-    number: u64,
-    pub(super) usage: Arc<Usage>,
+/// The slot of one connection.
+pub(super) struct ConnectionSlot {
+    limiter: Arc<ConnectionLimiter>,
+    id: u64,
+    pub(super) state: Arc<ConnectionState>,
     _slot: OwnedSemaphorePermit,
 }
 
-impl Places {
-    /// Places for `most` connections, on this many shards.
-    pub(super) fn new(most: usize, shards: usize) -> Arc<Self> {
-        let most = u32::try_from(most)
+impl ConnectionLimiter {
+    /// Creates a limiter for `max` connections on `shards` shards.
+    pub(super) fn new(max: usize, shards: usize) -> Arc<Self> {
+        let max = u32::try_from(max)
             .unwrap_or(u32::MAX)
             .clamp(1, u32::MAX >> 3);
         Arc::new(Self {
-            most,
-            slots: Arc::new(Semaphore::new(most as usize)),
-            turns: Arc::new(Semaphore::new(TURNS * shards)),
+            max,
+            slots: Arc::new(Semaphore::new(max as usize)),
+            send_permits: Arc::new(Semaphore::new(SEND_PERMITS_PER_SHARD * shards)),
             open: (0..shards).map(|_| Arc::default()).collect(),
-            begun: Instant::now(),
-            taken: Mutex::default(),
+            epoch: Instant::now(),
+            registry: Mutex::default(),
         })
     }
 
-    /// Waits until a place is free. Meanwhile, idle connections are asked to leave.
-    pub(super) async fn room(&self) -> Room {
+    /// Waits for a free slot, evicting idle connections in the meantime.
+    pub(super) async fn acquire(&self) -> ConnectionPermit {
         loop {
-            let slot = tokio::time::timeout(LOOK, self.slots.clone().acquire_owned());
+            let slot = tokio::time::timeout(EVICTION_INTERVAL, self.slots.clone().acquire_owned());
             // The semaphore is never closed.
             if let Ok(Ok(slot)) = slot.await {
-                return Room(slot);
+                return ConnectionPermit(slot);
             }
-            self.make_room(&mut self.taken.lock());
+            self.evict_if_needed(&mut self.registry.lock());
         }
     }
 
-    /// Gives the place to a connection from `address`, which goes to the shard with this number. None if only the last
-    /// places are left, and it is not from here.
-    pub(super) fn take(
+    /// Assigns the slot to a connection from `address` that will run on `shard`. Returns `None` if only the reserved
+    /// slots remain and the address is not loopback.
+    pub(super) fn register(
         self: &Arc<Self>,
-        room: Room,
+        permit: ConnectionPermit,
         address: SocketAddr,
         shard: usize,
-    ) -> Option<Place> {
-        let mut taken = self.taken.lock();
-        self.make_room(&mut taken);
-        let is_last = taken.connections.len() + self.free() / 2 >= self.most as usize;
+    ) -> Option<ConnectionSlot> {
+        let mut registry = self.registry.lock();
+        self.evict_if_needed(&mut registry);
+        let is_last = registry.connections.len() + self.headroom() / 2 >= self.max as usize;
         if is_last && !address.ip().to_canonical().is_loopback() {
             return None;
         }
-        let number = taken.next;
-        taken.next += 1;
-        let usage = Arc::new(Usage {
-            begun: self.begun,
-            turns: self.turns.clone(),
+        let id = registry.next;
+        registry.next += 1;
+        let state = Arc::new(ConnectionState {
+            epoch: self.epoch,
+            send_permits: self.send_permits.clone(),
             requests: AtomicU32::new(0),
             open: self.open[shard].clone(),
-            idle_since: AtomicU64::new(since(self.begun)),
-            is_to_leave: AtomicBool::new(false),
-            is_cut: AtomicBool::new(false),
-            leave: Notify::new(),
+            idle_since: AtomicU64::new(millis_since(self.epoch)),
+            is_evicted: AtomicBool::new(false),
+            is_aborted: AtomicBool::new(false),
+            eviction: Notify::new(),
         });
-        taken.connections.insert(number, usage.clone());
-        Some(Place {
-            places: self.clone(),
-            number,
-            usage,
-            _slot: room.0,
+        registry.connections.insert(id, state.clone());
+        Some(ConnectionSlot {
+            limiter: self.clone(),
+            id,
+            state,
+            _slot: permit.0,
         })
     }
 
-    /// Cuts all connections, as a network does that breaks.
-    pub(super) fn cut(&self) {
-        for usage in self.taken.lock().connections.values() {
-            usage.is_cut.store(true, Ordering::Relaxed);
-            usage.leave.notify_one();
+    /// Aborts all connections, like a network failure.
+    pub(super) fn abort_connections(&self) {
+        for state in self.registry.lock().connections.values() {
+            state.is_aborted.store(true, Ordering::Relaxed);
+            state.eviction.notify_one();
         }
     }
 
-    /// Waits until all places are free, but not for longer than `patience`. Returns how many are still taken.
-    pub(super) async fn empty(&self, patience: Duration) -> usize {
-        match tokio::time::timeout(patience, self.slots.acquire_many(self.most)).await {
+    /// Waits up to `timeout` for all slots to become free. Returns how many are still in use.
+    pub(super) async fn drain(&self, timeout: Duration) -> usize {
+        match tokio::time::timeout(timeout, self.slots.acquire_many(self.max)).await {
             Ok(_) => 0,
-            Err(_) => self.most as usize - self.slots.available_permits(),
+            Err(_) => self.max as usize - self.slots.available_permits(),
         }
     }
 
-    /// How many places to keep free.
-    fn free(&self) -> usize {
-        (self.most as usize / FREE).max(LEAST_FREE)
+    /// Returns how many slots to keep free.
+    fn headroom(&self) -> usize {
+        (self.max as usize / HEADROOM_DIVISOR).max(MIN_HEADROOM)
     }
 
-    /// Asks idle connections to leave if too few places are free.
-    fn make_room(&self, taken: &mut Taken) {
+    /// Evicts idle connections if too few slots are free.
+    fn evict_if_needed(&self, registry: &mut Registry) {
         let now = Instant::now();
-        let is_due = |last: Option<Instant>, pause| last.is_none_or(|last| now >= last + pause);
-        let open = taken.connections.len();
-        if open + self.free() < self.most as usize || !is_due(taken.searched, LOOK) {
+        let is_due =
+            |last: Option<Instant>, interval| last.is_none_or(|last| now >= last + interval);
+        let open = registry.connections.len();
+        if open + self.headroom() < self.max as usize
+            || !is_due(registry.last_scan, EVICTION_INTERVAL)
+        {
             return;
         }
-        let left = taken.send_home(2 * self.free(), since(self.begun));
-        taken.searched = Some(now);
-        if is_due(taken.told, TELL) {
-            taken.told = Some(now);
+        let evicted = registry.evict_idle(2 * self.headroom(), millis_since(self.epoch));
+        registry.last_scan = Some(now);
+        if is_due(registry.last_warning, WARN_INTERVAL) {
+            registry.last_warning = Some(now);
             tracing::warn!(
                 open,
-                most = self.most,
-                closed = left,
-                "too many connections; those that were idle for longest are closed, and new ones wait until there is room"
+                max = self.max,
+                closed = evicted,
+                "too many connections; closing the longest idle ones, new connections wait for a free slot"
             );
         }
     }
 }
 
-fn since(begun: Instant) -> u64 {
-    u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX)
+fn millis_since(epoch: Instant) -> u64 {
+    u64::try_from(epoch.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Taken {
-    /// Asks up to `count` connections to leave: those idle for longest before `now`. Returns how many it asked.
-    fn send_home(&self, count: usize, now: u64) -> usize {
-        let is_leaving = |usage: &Arc<Usage>| usage.is_to_leave.load(Ordering::Relaxed);
+impl Registry {
+    /// Evicts up to `count` of the connections that have been idle longest. Returns how many were evicted.
+    fn evict_idle(&self, count: usize, now: u64) -> usize {
+        let is_leaving = |state: &Arc<ConnectionState>| state.is_evicted.load(Ordering::Relaxed);
         let all = self.connections.values();
-        let (leaving, staying): (Vec<_>, Vec<_>) = all.partition(|usage| is_leaving(usage));
-        let is_idle = |usage: &&Arc<Usage>| {
-            !usage.is_busy() && usage.idle_since.load(Ordering::Relaxed) + SETTLED <= now
+        let (leaving, staying): (Vec<_>, Vec<_>) = all.partition(|state| is_leaving(state));
+        let is_idle = |state: &&Arc<ConnectionState>| {
+            !state.is_busy() && state.idle_since.load(Ordering::Relaxed) + MIN_IDLE_MS <= now
         };
         let mut idle: Vec<_> = staying.into_iter().filter(is_idle).collect();
         let count = count.saturating_sub(leaving.len());
         if count < idle.len() {
-            idle.select_nth_unstable_by_key(count, |usage| {
-                usage.idle_since.load(Ordering::Relaxed)
+            idle.select_nth_unstable_by_key(count, |state| {
+                state.idle_since.load(Ordering::Relaxed)
             });
             idle.truncate(count);
         }
-        for usage in &idle {
-            usage.is_to_leave.store(true, Ordering::Relaxed);
-            usage.leave.notify_one();
+        for state in &idle {
+            state.is_evicted.store(true, Ordering::Relaxed);
+            state.eviction.notify_one();
         }
         idle.len()
     }
 }
 
-impl Place {
-    /// Resolves when the connection must make room.
-    pub(super) async fn is_needed(&self) {
-        self.usage.leave.notified().await;
+impl ConnectionSlot {
+    /// Resolves when the connection is evicted.
+    pub(super) async fn evicted(&self) {
+        self.state.eviction.notified().await;
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.places.taken.lock().connections.remove(&self.number);
+        self.limiter.registry.lock().connections.remove(&self.id);
     }
 }
 
-/// A request that is being answered; its connection is not idle.
-pub(super) struct Busy(Arc<Usage>);
+/// A request in progress. Its connection is not idle while this exists.
+pub(super) struct ActiveRequest(Arc<ConnectionState>);
 
-impl Busy {
-    pub(super) fn new(usage: &Arc<Usage>) -> Self {
-        usage.requests.fetch_add(1, Ordering::Relaxed);
-        usage.open.fetch_add(1, Ordering::Relaxed);
-        Self(usage.clone())
+impl ActiveRequest {
+    pub(super) fn new(state: &Arc<ConnectionState>) -> Self {
+        state.requests.fetch_add(1, Ordering::Relaxed);
+        state.open.fetch_add(1, Ordering::Relaxed);
+        Self(state.clone())
     }
 
-    /// Whether this connection has more requests than its shard has room for. So it gets half of the room at most, and
-    /// the next one half of the rest: a greedy client leaves enough to those that need some hundreds.
-    pub(super) fn is_too_much(&self) -> bool {
-        let Usage { open, requests, .. } = &*self.0;
-        let room = MOST_OPEN.saturating_sub(open.load(Ordering::Relaxed));
-        requests.load(Ordering::Relaxed) > room.max(FEW_OPEN)
+    /// Returns whether the connection has more open requests than its shard has capacity left. One connection thus gets
+    /// at most half of the capacity, and the next one half of the rest, so a greedy client leaves enough for those that
+    /// need a few hundred.
+    pub(super) fn exceeds_limit(&self) -> bool {
+        let ConnectionState { open, requests, .. } = &*self.0;
+        let available = MAX_OPEN_REQUESTS.saturating_sub(open.load(Ordering::Relaxed));
+        requests.load(Ordering::Relaxed) > available.max(GUARANTEED_REQUESTS)
     }
 }
 
-impl Drop for Busy {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let now = since(self.0.begun);
+        let now = millis_since(self.0.epoch);
         self.0.idle_since.store(now, Ordering::Relaxed);
         self.0.requests.fetch_sub(1, Ordering::Relaxed);
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// After this many bytes without a pause, an answer waits for its turn.
-const TURN: usize = 128 * 1024;
+/// After sending this many bytes without blocking, a response must acquire a send permit.
+const YIELD_AFTER_BYTES: usize = 128 * 1024;
 
-/// This many answers for each shard have a turn at the same time.
-const TURNS: usize = 2;
+/// The number of responses per shard that may hold a send permit concurrently.
+const SEND_PERMITS_PER_SHARD: usize = 2;
 
-/// A turn that is waited for.
-type Turn = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
+/// A pending acquisition of a send permit.
+type AcquirePermit =
+    Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
 
-/// The body of an answer; its connection is busy until the answer ends.
-pub(super) struct Answer<B> {
+/// A response body. Its connection counts as busy until the body is dropped.
+pub(super) struct ResponseBody<B> {
     body: B,
-    /// Bytes given since it last waited for anything.
-    given: usize,
-    turn: Option<Turn>,
-    busy: Busy,
+    /// Bytes returned since the body last blocked.
+    sent: usize,
+    permit: Option<AcquirePermit>,
+    busy: ActiveRequest,
 }
 
-impl<B> Answer<B> {
-    pub(super) fn new(body: B, busy: Busy) -> Self {
+impl<B> ResponseBody<B> {
+    pub(super) fn new(body: B, busy: ActiveRequest) -> Self {
         Self {
             body,
-            given: 0,
-            turn: None,
+            sent: 0,
+            permit: None,
             busy,
         }
     }
 }
 
-impl<B: Body + Unpin> Body for Answer<B> {
+impl<B: Body + Unpin> Body for ResponseBody<B> {
     type Data = B::Data;
     type Error = B::Error;
 
@@ -303,24 +308,24 @@ impl<B: Body + Unpin> Body for Answer<B> {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        let answer = self.get_mut();
-        // Keep the turn only while the next piece is made: the client may read nothing for a while.
-        let mut _turn = None;
-        if answer.given >= TURN {
-            let Some(turn) = &mut answer.turn else {
-                answer.turn = Some(Box::pin(answer.busy.0.turns.clone().acquire_owned()));
+        let this = self.get_mut();
+        // Hold the permit only while producing the next chunk: the client may stop reading.
+        let mut _permit = None;
+        if this.sent >= YIELD_AFTER_BYTES {
+            let Some(permit) = &mut this.permit else {
+                this.permit = Some(Box::pin(this.busy.0.send_permits.clone().acquire_owned()));
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             };
-            _turn = ready!(turn.as_mut().poll(context)).ok();
-            (answer.given, answer.turn) = (0, None);
+            _permit = ready!(permit.as_mut().poll(context)).ok();
+            (this.sent, this.permit) = (0, None);
         }
-        let polled = Pin::new(&mut answer.body).poll_frame(context);
+        let polled = Pin::new(&mut this.body).poll_frame(context);
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
-                answer.given += frame.data_ref().map_or(0, Buf::remaining);
+                this.sent += frame.data_ref().map_or(0, Buf::remaining);
             }
-            _ => answer.given = 0,
+            _ => this.sent = 0,
         }
         polled
     }
@@ -340,68 +345,71 @@ mod tests {
 
     use super::*;
 
-    const HERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
-    const THERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 1);
+    const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+    const REMOTE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 1);
 
-    fn take(places: &Arc<Places>, address: SocketAddr) -> Option<Place> {
-        let slot = places.slots.clone().try_acquire_owned();
-        places.take(Room(slot.unwrap()), address, 0)
+    fn register(limiter: &Arc<ConnectionLimiter>, address: SocketAddr) -> Option<ConnectionSlot> {
+        let slot = limiter.slots.clone().try_acquire_owned();
+        limiter.register(ConnectionPermit(slot.unwrap()), address, 0)
     }
 
-    fn left(place: &Place) -> bool {
-        place.usage.is_to_leave.load(Ordering::Relaxed)
+    fn is_evicted(slot: &ConnectionSlot) -> bool {
+        slot.state.is_evicted.load(Ordering::Relaxed)
     }
 
     #[test]
-    fn the_longest_idle_connections_make_room_and_busy_connections_stay() {
-        let mut places = Arc::into_inner(Places::new(20, 1)).unwrap();
-        places.begun -= Duration::from_secs(10);
-        let places = Arc::new(places);
-        let open: Vec<_> = (0..16).filter_map(|_| take(&places, THERE)).collect();
-        for (number, place) in (0..).zip(&open) {
-            place
-                .usage
-                .idle_since
-                .store(100 - number, Ordering::Relaxed);
+    fn the_longest_idle_connections_are_evicted_and_busy_ones_stay() {
+        let mut limiter = Arc::into_inner(ConnectionLimiter::new(20, 1)).unwrap();
+        limiter.epoch -= Duration::from_secs(10);
+        let limiter = Arc::new(limiter);
+        let open: Vec<_> = (0..16).filter_map(|_| register(&limiter, REMOTE)).collect();
+        for (id, slot) in (0..).zip(&open) {
+            slot.state.idle_since.store(100 - id, Ordering::Relaxed);
         }
-        let _busy = [Busy::new(&open[15].usage), Busy::new(&open[13].usage)];
-        drop(Busy::new(&open[14].usage));
-        open[14].usage.idle_since.store(1000, Ordering::Relaxed);
-        let just_now = since(places.begun);
-        open[0].usage.idle_since.store(just_now, Ordering::Relaxed);
-        assert!(take(&places, THERE).is_some());
-        let gone: Vec<_> = (0..16).filter(|&number| left(&open[number])).collect();
-        assert_eq!(gone, [5, 6, 7, 8, 9, 10, 11, 12]);
+        let _busy = [
+            ActiveRequest::new(&open[15].state),
+            ActiveRequest::new(&open[13].state),
+        ];
+        drop(ActiveRequest::new(&open[14].state));
+        open[14].state.idle_since.store(1000, Ordering::Relaxed);
+        let just_now = millis_since(limiter.epoch);
+        open[0].state.idle_since.store(just_now, Ordering::Relaxed);
+        assert!(register(&limiter, REMOTE).is_some());
+        let evicted: Vec<_> = (0..16).filter(|&id| is_evicted(&open[id])).collect();
+        assert_eq!(evicted, [5, 6, 7, 8, 9, 10, 11, 12]);
     }
 
     #[test]
-    fn a_connection_cannot_open_requests_without_end() {
-        let places = Places::new(20, 1);
-        let [greedy, other, modest] = [(); 3].map(|()| take(&places, THERE).unwrap());
-        // Opens requests until one is refused.
-        let open = |place: &Place| {
-            let begin = || Some(Busy::new(&place.usage)).filter(|request| !request.is_too_much());
+    fn open_requests_per_connection_are_limited() {
+        let limiter = ConnectionLimiter::new(20, 1);
+        let [greedy, other, modest] = [(); 3].map(|()| register(&limiter, REMOTE).unwrap());
+        // Opens requests until one is rejected.
+        let open = |slot: &ConnectionSlot| {
+            let begin =
+                || Some(ActiveRequest::new(&slot.state)).filter(|request| !request.exceeds_limit());
             std::iter::from_fn(begin).collect::<Vec<_>>()
         };
         let half = open(&greedy);
-        assert_eq!(half.len(), MOST_OPEN as usize / 2);
+        assert_eq!(half.len(), MAX_OPEN_REQUESTS as usize / 2);
         let quarter = open(&other);
-        assert_eq!(quarter.len(), MOST_OPEN as usize / 4);
+        assert_eq!(quarter.len(), MAX_OPEN_REQUESTS as usize / 4);
         assert!(open(&modest).len() > 1_000);
-        let _rest: Vec<_> = (0..MOST_OPEN).map(|_| Busy::new(&other.usage)).collect();
-        assert_eq!(open(&modest).len(), FEW_OPEN as usize);
+        let _rest: Vec<_> = (0..MAX_OPEN_REQUESTS)
+            .map(|_| ActiveRequest::new(&other.state))
+            .collect();
+        assert_eq!(open(&modest).len(), GUARANTEED_REQUESTS as usize);
         assert!(open(&greedy).is_empty());
         drop(half);
-        assert_eq!(open(&greedy).len(), FEW_OPEN as usize);
+        assert_eq!(open(&greedy).len(), GUARANTEED_REQUESTS as usize);
     }
 
     #[test]
-    fn the_last_connections_are_reserved_for_this_machine() {
-        let places = Places::new(20, 1);
-        let open: Vec<_> = std::iter::from_fn(|| take(&places, THERE)).collect();
+    fn the_last_slots_are_reserved_for_loopback() {
+        let limiter = ConnectionLimiter::new(20, 1);
+        let open: Vec<_> = std::iter::from_fn(|| register(&limiter, REMOTE)).collect();
         assert_eq!(open.len(), 18);
-        assert!(take(&places, HERE).is_some());
+        assert!(register(&limiter, LOOPBACK).is_some());
         drop(open);
-        assert!(take(&places, THERE).is_some());
+        assert!(register(&limiter, REMOTE).is_some());
     }
 }

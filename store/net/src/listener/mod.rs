@@ -1,16 +1,16 @@
-//! Listeners: read requests from the connections of a socket, whichever protocol they speak.
+//! Accepts connections and serves HTTP requests on them.
 //!
-//! One task accepts and hands the connections round-robin to the shards; a connection lives on its shard until it
-//! ends. Clients speak HTTP/2 or HTTP/1.1 on the same port, and on some with or without TLS: the first bytes tell which.
+//! One task accepts connections and distributes them round-robin to the shards; a connection stays on its shard. A port
+//! serves both HTTP/2 and HTTP/1.1, and optionally both TLS and plaintext. The first bytes determine the protocol.
 //!
-//! Limits, and what happens at each:
-//! - connections: near the limit the longest idle ones are closed, and the last places are for this machine;
-//! - requests that have not arrived as a whole: over the budget, the one that was silent for longest is given up;
-//! - time until a connection has ended its handshake and sent the first byte of a request, and between two HTTP/1.1
-//!   requests: the connection is closed;
-//! - concurrent streams of a connection: the client is told, and waits or is refused that stream;
-//! - open requests of a shard: a connection that has more of them than are left gets no more;
-//! - bytes waiting to be sent on a stream: the stream's body is not asked for more.
+//! Limits, and what happens when each is reached:
+//! - connections: the longest idle ones are evicted, and the last slots are reserved for loopback;
+//! - memory for partially received requests: the request that has been idle longest fails;
+//! - time to complete the handshake and send the first byte, and between two HTTP/1.1 requests: the connection is
+//!   closed;
+//! - concurrent streams per connection: the limit is advertised, and the client waits or the stream is rejected;
+//! - open requests per shard: a connection that has more than the remaining capacity gets status 429;
+//! - bytes buffered for sending on a stream: the body is not polled.
 
 mod coalesce;
 mod limiter;
@@ -27,18 +27,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coalesce::Gathering;
+use coalesce::Coalescing;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use limiter::{Answer, Busy, Place, Places, Usage};
+use limiter::{ActiveRequest, ConnectionLimiter, ConnectionSlot, ConnectionState, ResponseBody};
 use parking_lot::Mutex;
 use request_body::Budget;
-pub use request_body::{Arriving, Broken};
-pub use socket::{Bound, Socket, Speech};
-use socket::{Listening, Moving, Raw};
+pub use request_body::{RequestBody, RequestBodyError};
+pub use socket::{AllowedSchemes, BoundAddress, Socket};
+use socket::{DetachedStream, Listening, RawStream};
 use tokio::io::AsyncBufReadExt as _;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -46,61 +46,61 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
 use crate::body::Body;
-use crate::tls::{Shown, Tls};
+use crate::tls::{PresentedCertificate, Tls};
 
-/// What every HTTP/2 connection begins with.
+/// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// A put of the largest size fits a stream's window, several fit the connection's.
+/// The largest put fits in the stream window, and several fit in the connection window.
 const STREAM_WINDOW: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
-const MAX_FRAME: u32 = 1024 * 1024;
+const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 
-/// How much of a stream is encoded ahead of what the client takes.
+/// How much of a stream is encoded ahead of what the client has read.
 const SEND_BUFFER: usize = 1024 * 1024;
 
-/// Room for tokens in the headers.
-const MAX_HEADERS: u32 = 64 * 1024;
+/// Large enough for tokens in the headers.
+const MAX_HEADER_BYTES: u32 = 64 * 1024;
 
-/// What every TLS connection begins with: the type of a handshake's record.
+/// The first byte of a TLS connection: the content type of a handshake record.
 const HANDSHAKE: u8 = 0x16;
 
 /// How long an HTTP/1.1 connection may be idle, or take to send the headers of a request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long to wait after `accept` failed for lack of something, such as descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The backoff after `accept` fails for lack of resources, such as file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// How long a connection that must make room may take to finish its requests.
-const FAREWELL: Duration = Duration::from_secs(2);
+/// How long an evicted connection may take to finish its requests.
+const EVICTION_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long an idle connection that must make room may take to close. An HTTP/2 client gets a GOAWAY, but one that ignores
-/// it must not keep new clients waiting.
+/// How long an evicted idle connection may take to close. An HTTP/2 client gets a GOAWAY, but one that ignores it must
+/// not block new clients.
 const EVICTION_GRACE: Duration = Duration::from_millis(5);
 
-/// When to look again at a connection that has sent only a part of the preface: first soon, and then after twice as
-/// long each time, up to the second duration. Somebody who sends no more must cost next to nothing.
-const SNIFF_PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_secs(1)];
+/// The initial and maximum delay between checks of a connection that has sent only part of the preface. The delay
+/// doubles each time, so that a stalled client costs almost nothing.
+const SNIFF_BACKOFF: [Duration; 2] = [Duration::from_millis(5), Duration::from_secs(1)];
 
-/// Shortest time between two warnings about refused connections: anybody can make any number of them.
-const TELL: Duration = Duration::from_secs(1);
+/// The minimum interval between warnings about rejected connections, which any client can trigger.
+const WARN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limits of a listener.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Connections of all sockets together.
+    /// The maximum number of connections across all sockets.
     pub max_connections: usize,
-    /// Bytes of all requests together that have not arrived as a whole.
-    pub max_unfinished: usize,
-    /// Streams that a client may have open on one connection.
+    /// The maximum total size of partially received request bodies.
+    pub max_partial_body_bytes: usize,
+    /// The maximum number of concurrent streams per connection.
     pub max_concurrent_streams: u32,
-    /// How often an idle client is asked for a sign of life; nothing for never.
+    /// The interval between keepalive pings to an idle client. `None` disables them.
     pub keepalive_interval: Option<Duration>,
-    /// How long the client may take to give one.
+    /// How long the client may take to acknowledge a ping.
     pub keepalive_timeout: Duration,
-    /// How long a new connection may take to show its protocol, and for the handshake of TLS.
+    /// The timeout for protocol detection and the TLS handshake.
     pub handshake_timeout: Duration,
-    /// Who connects there, for the log.
+    /// The name of the endpoint in log messages.
     pub endpoint: &'static str,
 }
 
@@ -108,7 +108,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             max_connections: 65_536,
-            max_unfinished: 256 * 1024 * 1024,
+            max_partial_body_bytes: 256 * 1024 * 1024,
             max_concurrent_streams: u32::MAX,
             keepalive_interval: Some(Duration::from_secs(2 * 60 * 60)),
             keepalive_timeout: Duration::from_secs(20),
@@ -118,27 +118,29 @@ impl Default for Options {
     }
 }
 
-/// Who is at the other end.
+/// The remote end of a connection.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// Where it connects from.
+    /// The remote address.
     pub address: SocketAddr,
     /// Whether the connection uses TLS.
     pub is_secure: bool,
-    /// The client's certificate, if it was asked for one.
-    pub shown: Option<Shown>,
-    /// The user whom the certificate names, if the port takes users from certificates (`--client-cert-auth`). Calls of
-    /// the JSON gateway have none, as in etcd.
+    /// The client certificate, if one was requested and presented.
+    pub client_certificate: Option<PresentedCertificate>,
+    /// The user named by the certificate, if `--client-cert-auth` is set. As in etcd, JSON gateway requests have none.
     pub user: Option<Arc<str>>,
     /// See [`Peer::state`].
     pub state: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
 }
 
 impl Peer {
-    /// The client's certificate in DER, if a trusted authority has signed it.
+    /// Returns the client certificate in DER, if a trusted CA signed it.
     pub fn certificate(&self) -> Option<&Bytes> {
-        let shown = self.shown.as_ref().filter(|shown| shown.is_trusted);
-        shown.map(|shown| &shown.certificate)
+        let presented = self
+            .client_certificate
+            .as_ref()
+            .filter(|presented| presented.is_trusted);
+        presented.map(|presented| &presented.certificate)
     }
 
     /// Per-connection state of the service, such as cached credentials. `init` runs on first use.
@@ -154,8 +156,8 @@ impl Peer {
     }
 }
 
-/// What HTTP runs on.
-type Stream = Either<Raw, Box<TlsStream<Raw>>>;
+/// The transport below HTTP.
+type Stream = Either<RawStream, Box<TlsStream<RawStream>>>;
 
 /// A connection after its handshake.
 struct Accepted {
@@ -164,60 +166,61 @@ struct Accepted {
     peer: Peer,
 }
 
-/// Which HTTP a connection speaks.
+/// The HTTP version of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
     /// HTTP/1.1.
     Http1,
-    /// HTTP/2 from its first byte on.
+    /// HTTP/2 with prior knowledge.
     Http2,
 }
 
-/// Finds out what a new connection speaks, and does the handshake if that is TLS.
-async fn welcome(
-    stream: Raw,
+/// Detects the protocol of a new connection, and performs the TLS handshake if there is one.
+async fn negotiate(
+    stream: RawStream,
     address: SocketAddr,
-    speech: Speech,
+    schemes: AllowedSchemes,
     tls: Option<&Arc<Tls>>,
 ) -> io::Result<Accepted> {
     let mut first = [0; PREFACE.len()];
-    let [mut pause, longest] = SNIFF_PAUSES;
+    let [mut backoff, max_backoff] = SNIFF_BACKOFF;
     let protocol = loop {
         let length = socket::peek(&stream, &mut first).await?;
         if length == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        if let Some(tls) = tls.filter(|_| speech.tls && first[0] == HANDSHAKE) {
-            let mut secured = tls.accept(stream).await?;
-            // Wait for its first byte here, within the time limit: nothing else ends a silent HTTP/2 client.
-            if secured.stream.fill_buf().await?.is_empty() {
+        if let Some(tls) = tls.filter(|_| schemes.tls && first[0] == HANDSHAKE) {
+            let mut accepted = tls.accept(stream).await?;
+            // Wait for the first byte here, under the handshake timeout: nothing else would close a silent HTTP/2
+            // connection.
+            if accepted.stream.fill_buf().await?.is_empty() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
             return Ok(Accepted {
-                stream: Either::Right(secured.stream),
-                protocol: match secured.is_http2 {
+                stream: Either::Right(accepted.stream),
+                protocol: match accepted.is_http2 {
                     true => Protocol::Http2,
                     false => Protocol::Http1,
                 },
                 peer: Peer {
                     address,
                     is_secure: true,
-                    shown: secured.shown,
-                    user: secured.user,
+                    client_certificate: accepted.client_certificate,
+                    user: accepted.user,
                     state: Arc::default(),
                 },
             });
         }
-        if !speech.plain {
-            let text = "the client speaks without TLS, but this address needs it (https)";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        if !schemes.plain {
+            let message = "the client connected without TLS, but this address requires it (https)";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
         if let Some(protocol) = sniff(&first[..length]) {
             break protocol;
         }
-        // The bytes stay unread, so the socket stays readable: nothing wakes us when more come.
-        tokio::time::sleep(pause).await;
-        pause = (2 * pause).min(longest);
+        // Peeking leaves the socket readable, so there is no wake-up when more bytes arrive.
+        tokio::time::sleep(backoff).await;
+        backoff = (2 * backoff).min(max_backoff);
     };
     Ok(Accepted {
         stream: Either::Left(stream),
@@ -225,14 +228,14 @@ async fn welcome(
         peer: Peer {
             address,
             is_secure: false,
-            shown: None,
+            client_certificate: None,
             user: None,
             state: Arc::default(),
         },
     })
 }
 
-/// The protocol that the first bytes of a connection show; none if they are too few.
+/// Detects the protocol from the first bytes of a connection. Returns `None` if more bytes are needed.
 fn sniff(first: &[u8]) -> Option<Protocol> {
     let length = first.len().min(PREFACE.len());
     if first[..length] != PREFACE[..length] {
@@ -244,23 +247,23 @@ fn sniff(first: &[u8]) -> Option<Protocol> {
     }
 }
 
-/// Answers requests.
+/// A request handler.
 pub trait Serve: Send + Sync + 'static {
-    /// Answers one request of a peer.
+    /// Handles one request.
     fn respond(
         &self,
         peer: &Peer,
-        request: Request<Arriving>,
+        request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> + Send;
 }
 
-/// [`Serve`] with its future in a box. So HTTP is compiled once, and not once for each service. The future needs the box
-/// anyway: it has some kilobytes, and would be copied four times on the way to its task.
+/// [`Serve`] with a boxed future, so that the HTTP stack is compiled once instead of once per service. The future needs
+/// boxing anyway: it is several kilobytes large, and would be copied four times before it is spawned.
 trait ServeBoxed: Send + Sync {
     fn respond<'a>(
         &'a self,
         peer: &'a Peer,
-        request: Request<Arriving>,
+        request: Request<RequestBody>,
     ) -> BoxFuture<'a, Response<Body>>;
 }
 
@@ -268,7 +271,7 @@ impl<S: Serve> ServeBoxed for S {
     fn respond<'a>(
         &'a self,
         peer: &'a Peer,
-        request: Request<Arriving>,
+        request: Request<RequestBody>,
     ) -> BoxFuture<'a, Response<Body>> {
         Box::pin(Serve::respond(self, peer, request))
     }
@@ -276,26 +279,26 @@ impl<S: Serve> ServeBoxed for S {
 
 /// Sockets that are being served.
 pub struct Listeners {
-    bound: Vec<Bound>,
+    bound: Vec<BoundAddress>,
     stop: watch::Sender<bool>,
-    places: Arc<Places>,
+    limiter: Arc<ConnectionLimiter>,
 }
 
-/// What all connections of a listener share.
+/// State shared by all connections of a listener.
 struct Shared {
     tls: Option<Arc<Tls>>,
     service: Arc<dyn ServeBoxed>,
     options: Options,
-    places: Arc<Places>,
+    limiter: Arc<ConnectionLimiter>,
     budget: Arc<Budget>,
     stop: watch::Receiver<bool>,
-    /// When a refused connection was last logged as a warning.
-    told: Mutex<Option<Instant>>,
+    /// When a rejected connection was last logged as a warning.
+    last_warning: Mutex<Option<Instant>>,
 }
 
 impl Listeners {
-    /// Serves the connections of `sockets` on `shards`. There must be at least one shard. `tls` is for the sockets whose
-    /// connections may speak it.
+    /// Serves the connections of `sockets` on `shards`, which must not be empty. `tls` is used by the sockets that
+    /// allow TLS.
     pub fn start<S: Serve>(
         sockets: Vec<Socket>,
         tls: Option<Arc<Tls>>,
@@ -308,93 +311,93 @@ impl Listeners {
         let shared = Arc::new(Shared {
             tls,
             service,
-            places: Places::new(options.max_connections, shards.len()),
-            budget: Budget::new(options.max_unfinished),
+            limiter: ConnectionLimiter::new(options.max_connections, shards.len()),
+            budget: Budget::new(options.max_partial_body_bytes),
             options,
             stop: stopped,
-            told: Mutex::default(),
+            last_warning: Mutex::default(),
         });
         let mut bound = Vec::with_capacity(sockets.len());
         for (number, socket) in sockets.into_iter().enumerate() {
-            let speech = socket.bound().speech;
+            let schemes = socket.bound().schemes;
             bound.push(socket.bound().clone());
             let accept = {
                 let _on_shard = first.enter();
                 let socket = socket.listen()?;
-                accept(socket, speech, shared.clone(), shards.to_vec(), number)
+                accept(socket, schemes, shared.clone(), shards.to_vec(), number)
             };
             first.spawn(accept);
         }
         Ok(Self {
             bound,
             stop,
-            places: shared.places.clone(),
+            limiter: shared.limiter.clone(),
         })
     }
 
-    /// Where the sockets are bound, in the order given.
-    pub fn bound(&self) -> &[Bound] {
+    /// Returns the bound addresses, in the order of the sockets.
+    pub fn bound(&self) -> &[BoundAddress] {
         &self.bound
     }
 
-    /// Cuts every connection, as a network does that breaks. Clients may connect again.
-    pub fn cut(&self) {
-        self.places.cut();
+    /// Aborts every connection, like a network failure. Clients may reconnect.
+    pub fn abort_connections(&self) {
+        self.limiter.abort_connections();
     }
 
-    /// Accepts nothing more, asks every connection to finish, and waits for that, though not longer than
-    /// `patience`. Connections that remain end with their shards.
-    pub async fn stop(self, patience: Duration) {
+    /// Stops accepting, shuts every connection down gracefully, and waits up to `timeout` for them to close. Remaining
+    /// connections are dropped with their shards.
+    pub async fn stop(self, timeout: Duration) {
         self.stop.send_replace(true);
-        let open = self.places.empty(patience).await;
+        let open = self.limiter.drain(timeout).await;
         if open > 0 {
-            tracing::info!(open, "closing the connections that did not end in time");
+            tracing::info!(open, "closing connections that did not finish in time");
         }
     }
 }
 
 async fn accept(
     socket: Listening,
-    speech: Speech,
+    schemes: AllowedSchemes,
     shared: Arc<Shared>,
     shards: Vec<Handle>,
-    mut turn: usize,
+    mut next_shard: usize,
 ) {
     let mut stop = shared.stop.clone();
     loop {
         let accepted = async {
-            let room = shared.places.room().await;
+            let permit = shared.limiter.acquire().await;
             let (stream, address) = socket.accept().await?;
-            io::Result::Ok((room, stream, address))
+            io::Result::Ok((permit, stream, address))
         };
         let accepted = tokio::select! {
             biased;
-            // A dropped sender is a stop, too.
+            // A dropped sender also stops the loop.
             _ = stop.wait_for(|is_stopping| *is_stopping) => return,
             accepted = accepted => accepted,
         };
         match accepted {
-            Ok((room, stream, address)) => {
-                let shard = turn % shards.len();
-                let Some(place) = shared.places.take(room, address, shard) else {
+            Ok((permit, stream, address)) => {
+                let shard = next_shard % shards.len();
+                let Some(slot) = shared.limiter.register(permit, address, shard) else {
                     continue;
                 };
                 let shard = &shards[shard];
-                turn = turn.wrapping_add(1);
-                if let Err(error) = hand_over(&shared, place, (stream, address, speech), shard) {
-                    tracing::debug!(%error, %address, "a connection ended before it was served");
+                next_shard = next_shard.wrapping_add(1);
+                if let Err(error) = dispatch(&shared, slot, (stream, address, schemes), shard) {
+                    tracing::debug!(%error, %address, "connection closed before it was served");
                 }
             }
             Err(error) => {
-                // If a client reset its connection while it waited, go on at once. Other errors need a pause, or the
-                // loop would spin.
+                // Continue immediately if a client reset its connection in the backlog. Other errors need a backoff, or
+                // the loop would spin.
                 let is_transient = matches!(
                     error.kind(),
                     io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset
                 );
                 if !is_transient {
                     tracing::warn!(%error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -402,34 +405,34 @@ async fn accept(
 }
 
 /// Moves a connection to its shard.
-fn hand_over(
+fn dispatch(
     shared: &Arc<Shared>,
-    place: Place,
-    (stream, address, speech): (Raw, SocketAddr, Speech),
+    slot: ConnectionSlot,
+    (stream, address, schemes): (RawStream, SocketAddr, AllowedSchemes),
     shard: &Handle,
 ) -> io::Result<()> {
-    let stream = Moving::new(stream)?;
+    let stream = DetachedStream::new(stream)?;
     let shared = shared.clone();
     shard.spawn(async move {
-        let served = match stream.arrive() {
-            Ok(stream) => serve(&shared, &place, (stream, address, speech)).await,
+        let served = match stream.attach() {
+            Ok(stream) => serve(&shared, &slot, (stream, address, schemes)).await,
             Err(error) => Err(error.into()),
         };
         if let Err(error) = served {
-            tracing::debug!(%error, %address, "a connection ended with an error");
+            tracing::debug!(%error, %address, "connection closed with an error");
         }
     });
     Ok(())
 }
 
 impl Shared {
-    /// Logs why a connection was refused. Clients that only go away again are not worth a warning.
-    fn tell_refusal(&self, error: &io::Error, address: SocketAddr) {
-        let mut told = self.told.lock();
+    /// Logs why a connection was rejected. Clients that merely disconnect are not logged.
+    fn log_rejection(&self, error: &io::Error, address: SocketAddr) {
+        let mut last_warning = self.last_warning.lock();
         if error.kind() == io::ErrorKind::InvalidData
-            && told.is_none_or(|told| told.elapsed() >= TELL)
+            && last_warning.is_none_or(|last_warning| last_warning.elapsed() >= WARN_INTERVAL)
         {
-            *told = Some(Instant::now());
+            *last_warning = Some(Instant::now());
             let endpoint = self.options.endpoint;
             tracing::warn!(%error, %address, "rejected connection on {endpoint} endpoint");
         }
@@ -438,112 +441,114 @@ impl Shared {
 
 async fn serve(
     shared: &Arc<Shared>,
-    place: &Place,
-    (stream, address, speech): (Raw, SocketAddr, Speech),
+    slot: &ConnectionSlot,
+    (stream, address, schemes): (RawStream, SocketAddr, AllowedSchemes),
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let options = &shared.options;
     let mut stop = shared.stop.clone();
-    let welcome = welcome(stream, address, speech, shared.tls.as_ref());
+    let negotiate = negotiate(stream, address, schemes, shared.tls.as_ref());
     let accepted = tokio::select! {
-        accepted = tokio::time::timeout(options.handshake_timeout, welcome) => accepted?,
+        accepted = tokio::time::timeout(options.handshake_timeout, negotiate) => accepted?,
         _ = stop.wait_for(|is_stopping| *is_stopping) => return Ok(()),
-        () = place.is_needed() => return Ok(()),
+        () = slot.evicted() => return Ok(()),
     };
     let Accepted {
         stream,
         protocol,
         peer,
-    } = accepted.inspect_err(|error| shared.tell_refusal(error, address))?;
+    } = accepted.inspect_err(|error| shared.log_rejection(error, address))?;
     let connection = Arc::new((shared.service.clone(), peer));
-    let (budget, usage) = (shared.budget.clone(), place.usage.clone());
+    let (budget, state) = (shared.budget.clone(), slot.state.clone());
     let service = service_fn(move |request| {
         let connection = connection.clone();
-        let busy = Busy::new(&usage);
-        let request = Arriving::of(request, &budget);
+        let busy = ActiveRequest::new(&state);
+        let request = RequestBody::wrap(request, &budget);
         async move {
             let (service, peer) = &*connection;
-            let response = if busy.is_too_much() {
-                too_many()
+            let response = if busy.exceeds_limit() {
+                too_many_requests()
             } else {
                 service.respond(peer, request).await
             };
-            Ok::<_, Infallible>(response.map(|body| Answer::new(body, busy)))
+            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, busy)))
         }
     });
-    let ending = async move {
+    let shutdown = async move {
         tokio::select! {
             _ = stop.wait_for(|is_stopping| *is_stopping) => None,
-            () = place.is_needed() => Some(&*place.usage),
+            () = slot.evicted() => Some(&*slot.state),
         }
     };
     match protocol {
         Protocol::Http2 => {
             let work = |stream| {
-                let served = hyper::server::conn::http2::Builder::new(OnShard)
+                let served = hyper::server::conn::http2::Builder::new(ShardExecutor)
                     .timer(TokioTimer::new())
                     .initial_stream_window_size(STREAM_WINDOW)
                     .initial_connection_window_size(CONNECTION_WINDOW)
-                    .max_frame_size(MAX_FRAME)
+                    .max_frame_size(MAX_FRAME_BYTES)
                     .max_concurrent_streams(options.max_concurrent_streams)
-                    .max_header_list_size(MAX_HEADERS)
+                    .max_header_list_size(MAX_HEADER_BYTES)
                     .max_send_buf_size(SEND_BUFFER)
                     .keep_alive_interval(options.keepalive_interval)
                     .keep_alive_timeout(options.keepalive_timeout)
                     .auto_date_header(false)
                     .serve_connection(TokioIo::new(stream), service);
-                until(ending, served, |served| served.graceful_shutdown())
+                serve_until(shutdown, served, |served| served.graceful_shutdown())
             };
-            Gathering::run(stream, work).await?
+            Coalescing::run(stream, work).await?
         }
         Protocol::Http1 => {
             let served = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADER_TIMEOUT)
-                .max_buf_size(MAX_HEADERS as usize)
+                .max_buf_size(MAX_HEADER_BYTES as usize)
                 .serve_connection(TokioIo::new(stream), service);
-            until(ending, served, |served| served.graceful_shutdown()).await
+            serve_until(shutdown, served, |served| served.graceful_shutdown()).await
         }
     }
 }
 
-/// Refuses a request. Clients of gRPC take this for `UNAVAILABLE`.
-fn too_many() -> Response<Body> {
+/// Returns a 429 response, which gRPC clients map to `UNAVAILABLE`.
+fn too_many_requests() -> Response<Body> {
     let mut response = Response::new(Body::Empty);
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
     response
 }
 
-/// Serves a connection until it ends, or until it is asked to finish. If the reason is that another one needs its
-/// place, `ending` returns the connection's usage, and only a request that has begun gets time to finish.
-async fn until<C: Future<Output = hyper::Result<()>>>(
-    ending: impl Future<Output = Option<&Usage>>,
+/// Serves a connection until it closes or `shutdown` resolves. On eviction, `shutdown` returns the connection's state,
+/// and only a connection with requests in progress gets time to finish.
+async fn serve_until<C: Future<Output = hyper::Result<()>>>(
+    shutdown: impl Future<Output = Option<&ConnectionState>>,
     served: C,
     finish: impl FnOnce(Pin<&mut C>),
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let mut served = pin!(served);
-    let usage = tokio::select! {
+    let state = tokio::select! {
         biased;
         ended = served.as_mut() => return Ok(ended?),
-        usage = ending => usage,
+        state = shutdown => state,
     };
-    if usage.is_some_and(Usage::is_cut) {
+    if state.is_some_and(ConnectionState::is_aborted) {
         return Ok(());
     }
     finish(served.as_mut());
-    let Some(usage) = usage else {
+    let Some(state) = state else {
         return Ok(served.await?);
     };
     match tokio::time::timeout(EVICTION_GRACE, served.as_mut()).await {
-        Err(_) if usage.is_busy() => Ok(tokio::time::timeout(FAREWELL, served).await??),
+        Err(_) if state.is_busy() => {
+            Ok(tokio::time::timeout(EVICTION_DRAIN_TIMEOUT, served).await??)
+        }
         ended => Ok(ended??),
     }
 }
 
-/// Runs the streams of a connection where the connection runs.
+/// Spawns the streams of a connection on the connection's own shard.
 #[derive(Clone, Copy)]
-struct OnShard;
+struct ShardExecutor;
 
-impl<F> Executor<F> for OnShard
+impl<F> Executor<F> for ShardExecutor
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -563,11 +568,11 @@ mod tests {
     use crate::shard::Shards;
     use crate::tls::{Identity, Settings};
 
-    /// Tells by the status whether the connection uses TLS.
-    struct Teller;
+    /// Reports in the status code whether the connection uses TLS.
+    struct TlsProbe;
 
-    impl Serve for Teller {
-        async fn respond(&self, peer: &Peer, _: Request<Arriving>) -> Response<Body> {
+    impl Serve for TlsProbe {
+        async fn respond(&self, peer: &Peer, _: Request<RequestBody>) -> Response<Body> {
             let mut response = Response::new(Body::Empty);
             *response.status_mut() = match peer.is_secure {
                 true => StatusCode::ACCEPTED,
@@ -577,24 +582,24 @@ mod tests {
         }
     }
 
-    /// Serves one port whose connections may speak this.
-    fn start(shards: &Shards, speech: Speech) -> (Listeners, tempfile::TempDir, Arc<Tls>) {
-        let folder = tempfile::tempdir().unwrap();
-        let authority = CertificateAuthority::new(folder.path(), "ca");
-        authority.issue("server", &["127.0.0.1"]);
+    /// Serves one port with the given schemes.
+    fn start(shards: &Shards, schemes: AllowedSchemes) -> (Listeners, tempfile::TempDir, Arc<Tls>) {
+        let dir = tempfile::tempdir().unwrap();
+        let ca = CertificateAuthority::new(dir.path(), "ca");
+        ca.issue("server", &["127.0.0.1"]);
         let settings = Settings {
             identity: Some(Identity {
-                certificate: authority.file("server.crt").into(),
-                key: authority.file("server.key").into(),
+                certificate: ca.file("server.crt").into(),
+                key: ca.file("server.key").into(),
             }),
-            authorities: Some(authority.file("ca.crt").into()),
+            ca_file: Some(ca.file("ca.crt").into()),
             ..Settings::default()
         };
         let tls = Tls::open(settings).unwrap();
         let mut socket = Socket::bind((Ipv4Addr::LOCALHOST, 0).into(), None).unwrap();
-        for (is_spoken, is_secure) in [(speech.plain, false), (speech.tls, true)] {
-            if is_spoken {
-                socket.admit(is_secure);
+        for (is_allowed, is_secure) in [(schemes.plain, false), (schemes.tls, true)] {
+            if is_allowed {
+                socket.allow_scheme(is_secure);
             }
         }
         let options = Options {
@@ -606,26 +611,26 @@ mod tests {
         let listeners = Listeners::start(
             sockets,
             Some(tls.clone()),
-            Arc::new(Teller),
+            Arc::new(TlsProbe),
             handles,
             options,
         );
-        (listeners.unwrap(), folder, tls)
+        (listeners.unwrap(), dir, tls)
     }
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
 
     #[tokio::test]
     async fn an_idle_connection_that_ignores_its_eviction_gets_less_time_than_a_busy_one() {
-        let places = Places::new(10, 1);
-        let place = places.take(places.room().await, (Ipv4Addr::LOCALHOST, 1).into(), 0);
-        let place = place.unwrap();
-        let evicted = std::future::ready(Some(&*place.usage));
+        let limiter = ConnectionLimiter::new(10, 1);
+        let slot = limiter.register(limiter.acquire().await, (Ipv4Addr::LOCALHOST, 1).into(), 0);
+        let slot = slot.unwrap();
+        let evicted = std::future::ready(Some(&*slot.state));
         // Timers fire in the order of their deadlines, however busy the machine is.
         tokio::select! {
             biased;
-            closed = until(evicted, std::future::pending(), |_| ()) => drop(closed.unwrap_err()),
-            () = tokio::time::sleep(FAREWELL / 2) => panic!("it keeps the next client waiting"),
+            closed = serve_until(evicted, std::future::pending(), |_| ()) => drop(closed.unwrap_err()),
+            () = tokio::time::sleep(EVICTION_DRAIN_TIMEOUT / 2) => panic!("the next client is blocked"),
         }
     }
 
@@ -634,15 +639,15 @@ mod tests {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let shards = Shards::start(1).unwrap();
         for (plain, tls) in [(true, true), (true, false), (false, true)] {
-            let (listeners, _folder, secure) = start(&shards, Speech { plain, tls });
+            let (listeners, _folder, secure) = start(&shards, AllowedSchemes { plain, tls });
             let address = listeners.bound()[0].address;
             let connect = || tokio::net::TcpStream::connect(address);
             let mut open = connect().await.unwrap();
             open.write_all(REQUEST).await.unwrap();
-            let mut answer = String::new();
-            // A refused connection may be reset.
-            let _ = open.read_to_string(&mut answer).await;
-            assert_eq!(answer.starts_with("HTTP/1.1 200"), plain, "{answer}");
+            let mut response = String::new();
+            // A rejected connection may be reset.
+            let _ = open.read_to_string(&mut response).await;
+            assert_eq!(response.starts_with("HTTP/1.1 200"), plain, "{response}");
             let stream = secure.connect("127.0.0.1", connect().await.unwrap()).await;
             assert_eq!(stream.is_ok(), tls);
         }
@@ -652,55 +657,55 @@ mod tests {
     #[test]
     fn a_connection_that_sends_no_request_is_closed() {
         let shards = Shards::start(1).unwrap();
-        let speech = Speech {
+        let schemes = AllowedSchemes {
             plain: true,
             tls: true,
         };
-        let (listeners, _folder, tls) = start(&shards, speech);
-        for begun in [&[][..], &[HANDSHAKE], &PREFACE[..3]] {
+        let (listeners, _folder, tls) = start(&shards, schemes);
+        for prefix in [&[][..], &[HANDSHAKE], &PREFACE[..3]] {
             let mut stream = TcpStream::connect(listeners.bound()[0].address).unwrap();
-            stream.write_all(begun).unwrap();
-            let mut answer = [0];
+            stream.write_all(prefix).unwrap();
+            let mut response = [0];
             // The end of the stream, or a reset.
-            assert!(!matches!(stream.read(&mut answer), Ok(1)));
+            assert!(!matches!(stream.read(&mut response), Ok(1)));
         }
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .unwrap();
-        // It says nothing after the handshake of TLS.
+        // This client sends nothing after the TLS handshake.
         let _silent = runtime.block_on(async {
             let address = listeners.bound()[0].address;
             let stream = tokio::net::TcpStream::connect(address).await.unwrap();
             tls.connect("127.0.0.1", stream).await
         });
-        let taken = || runtime.block_on(listeners.places.empty(Duration::ZERO));
-        // The listener holds one place for the next connection.
+        let taken = || runtime.block_on(listeners.limiter.drain(Duration::ZERO));
+        // The listener holds one slot for the next connection.
         holdfast_testkit::eventually("the silent client to be disconnected", || taken() <= 1);
         shards.stop();
     }
 
     #[tokio::test]
-    async fn a_client_that_stops_within_the_preface_costs_next_to_nothing() {
+    async fn a_client_that_stalls_in_the_preface_is_rarely_polled() {
         use tokio::io::AsyncWriteExt as _;
         let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
         let mut client = tokio::net::TcpStream::connect(address).await.unwrap();
         client.write_all(&PREFACE[..1]).await.unwrap();
         let (stream, _) = socket.accept().await.unwrap();
-        let speech = Speech {
+        let schemes = AllowedSchemes {
             plain: true,
             tls: false,
         };
-        let mut accepting = pin!(welcome(Either::Left(stream), address, speech, None));
-        let mut looks = 0;
-        let looking = std::future::poll_fn(|context| {
-            looks += 1;
+        let mut accepting = pin!(negotiate(Either::Left(stream), address, schemes, None));
+        let mut polls = 0;
+        let polling = std::future::poll_fn(|context| {
+            polls += 1;
             accepting.as_mut().poll(context).map(drop)
         });
-        let waited = tokio::time::timeout(Duration::from_millis(500), looking).await;
-        assert!(waited.is_err(), "one byte does not show the protocol");
-        assert!(looks < 20, "it was looked at {looks} times");
+        let waited = tokio::time::timeout(Duration::from_millis(500), polling).await;
+        assert!(waited.is_err(), "one byte does not determine the protocol");
+        assert!(polls < 20, "polled {polls} times");
 
         client.write_all(&PREFACE[1..]).await.unwrap();
         let accepted = accepting.await.unwrap();

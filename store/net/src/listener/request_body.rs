@@ -1,7 +1,7 @@
-//! The bodies of requests, and one memory budget for all unfinished bodies of a port.
+//! Request bodies, and the memory budget that all partially received bodies of a port share.
 //!
-//! If the budget is exceeded, the body that was silent for longest ends with an error, and frees what it holds. So a
-//! client that keeps sending is served, however many others have stopped.
+//! When the budget is exceeded, the body that has been idle longest fails and frees its memory. A client that keeps
+//! sending is therefore served, however many others have stalled.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -17,51 +17,53 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 
-/// Flag byte and length before each message of gRPC.
-const PREFIX: usize = 5;
+/// The compression flag and length that precede each gRPC message.
+const GRPC_PREFIX_LEN: usize = 5;
 
-/// Less is not worth counting: the stream itself costs more.
-const SMALL: usize = 1024;
+/// Smaller bodies are not tracked: the stream itself costs more.
+const MIN_TRACKED_BYTES: usize = 1024;
 
-/// What a piece of a body costs beside its bytes.
-const PIECE: usize = 64;
+/// The memory overhead per chunk.
+const CHUNK_OVERHEAD: usize = 64;
 
-/// Shortest time between two warnings about too many requests.
-const TELL: Duration = Duration::from_secs(10);
+/// The minimum interval between warnings about evicted requests.
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why a body broke off.
+/// Why reading a request body failed.
 #[derive(Debug, thiserror::Error)]
-pub enum Broken {
-    /// The client or its connection is gone.
-    #[error("the client went away before it had sent its request")]
-    Gone(#[source] hyper::Error),
+pub enum RequestBodyError {
+    /// The client disconnected.
+    #[error("the client disconnected before sending its complete request")]
+    Disconnected(#[source] hyper::Error),
     /// The budget was exceeded.
-    #[error("too many requests are arriving at the same time; nothing was done, please try again")]
-    Crowded,
+    #[error(
+        "too many requests are being received concurrently; this one was not processed, please try again"
+    )]
+    Evicted,
 }
 
-/// What all unfinished bodies of a port hold.
+/// The memory budget for all partially received bodies of a port.
 pub(super) struct Budget {
     limit: usize,
-    /// How often bodies had to make room.
-    crowds: AtomicU64,
+    /// The number of evictions so far.
+    evictions: AtomicU64,
     waiting: Mutex<Waiting>,
 }
 
 #[derive(Default)]
 struct Waiting {
     held: usize,
-    /// Bodies that wait for more data, in the order in which they last got some.
+    /// Bodies that are waiting for more data, ordered by when they last received some.
     bodies: BTreeMap<u64, (usize, Waker)>,
     next: u64,
-    told: Option<Instant>,
+    last_warning: Option<Instant>,
 }
 
 impl Waiting {
-    fn forget(&mut self, place: u64) -> bool {
-        let forgotten = self.bodies.remove(&place);
-        self.held -= forgotten.as_ref().map_or(0, |(bytes, _)| *bytes);
-        forgotten.is_some()
+    fn remove(&mut self, entry: u64) -> bool {
+        let removed = self.bodies.remove(&entry);
+        self.held -= removed.as_ref().map_or(0, |(bytes, _)| *bytes);
+        removed.is_some()
     }
 }
 
@@ -69,137 +71,140 @@ impl Budget {
     pub(super) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self {
             limit,
-            crowds: AtomicU64::new(0),
+            evictions: AtomicU64::new(0),
             waiting: Mutex::default(),
         })
     }
 
-    /// A body that holds `bytes` waits for more. Returns its new place; none if it had to make room meanwhile.
-    fn wait(&self, place: Option<u64>, bytes: usize, waker: &Waker) -> Option<u64> {
-        let mut longest = Vec::new();
+    /// Registers a body that holds `bytes` and waits for more. Returns its new entry, or `None` if it has been evicted.
+    fn wait(&self, entry: Option<u64>, bytes: usize, waker: &Waker) -> Option<u64> {
+        let mut evicted = Vec::new();
         let mut waiting = self.waiting.lock();
-        if place.is_some_and(|place| !waiting.forget(place)) {
+        if entry.is_some_and(|entry| !waiting.remove(entry)) {
             return None;
         }
-        let place = waiting.next;
+        let entry = waiting.next;
         waiting.next += 1;
         waiting.held += bytes;
-        waiting.bodies.insert(place, (bytes, waker.clone()));
-        // The newest one stays, however long it is.
+        waiting.bodies.insert(entry, (bytes, waker.clone()));
+        // The newest body is never evicted, however large it is.
         while waiting.held > self.limit
             && waiting.bodies.len() > 1
             && let Some((_, (bytes, waker))) = waiting.bodies.pop_first()
         {
             waiting.held -= bytes;
-            longest.push(waker);
-            self.crowds.fetch_add(1, Ordering::Relaxed);
+            evicted.push(waker);
+            self.evictions.fetch_add(1, Ordering::Relaxed);
         }
-        let is_news = waiting.told.is_none_or(|told| told.elapsed() >= TELL);
-        if !longest.is_empty() && is_news {
-            waiting.told = Some(Instant::now());
+        let should_warn = waiting
+            .last_warning
+            .is_none_or(|last_warning| last_warning.elapsed() >= WARN_INTERVAL);
+        if !evicted.is_empty() && should_warn {
+            waiting.last_warning = Some(Instant::now());
             tracing::warn!(
                 limit = self.limit,
-                "too many requests are arriving at the same time; those that were silent for the longest time are dropped"
+                "too many requests are being received concurrently; dropping the longest idle ones"
             );
         }
         drop(waiting);
-        longest.into_iter().for_each(Waker::wake);
-        Some(place)
+        evicted.into_iter().for_each(Waker::wake);
+        Some(entry)
     }
 }
 
-/// The body of a request, as it comes.
-pub struct Arriving {
+/// A streaming request body.
+pub struct RequestBody {
     body: Incoming,
     budget: Arc<Budget>,
-    unfinished: Unfinished,
-    place: Option<Place>,
+    buffered: Buffered,
+    entry: Option<Registration>,
 }
 
-/// Where a body waits, how much it held when it got there, and the number of crowds until then.
-struct Place {
+/// A body's entry in the budget, with its size and the eviction count at the time of registration.
+struct Registration {
     number: u64,
     held: usize,
-    crowds: u64,
+    evictions: u64,
 }
 
-impl Arriving {
-    pub(super) fn of(request: Request<Incoming>, budget: &Arc<Budget>) -> Request<Self> {
-        let kind = request.headers().get(CONTENT_TYPE);
-        let is_grpc = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+impl RequestBody {
+    pub(super) fn wrap(request: Request<Incoming>, budget: &Arc<Budget>) -> Request<Self> {
+        let content_type = request.headers().get(CONTENT_TYPE);
+        let is_grpc = content_type
+            .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
         request.map(|body| Self {
             body,
             budget: budget.clone(),
-            unfinished: if is_grpc {
-                Unfinished::Message(Begun::default())
+            buffered: if is_grpc {
+                Buffered::Message(PartialMessage::default())
             } else {
-                Unfinished::Body(0)
+                Buffered::Body(0)
             },
-            place: None,
+            entry: None,
         })
     }
 
-    fn leave(&mut self) {
-        if let Some(place) = self.place.take() {
-            self.budget.waiting.lock().forget(place.number);
+    fn deregister(&mut self) {
+        if let Some(entry) = self.entry.take() {
+            self.budget.waiting.lock().remove(entry.number);
         }
     }
 
-    /// Tells the budget how much is held, if that has changed.
-    fn wait(&mut self, waker: &Waker) -> Result<(), Broken> {
-        let held = self.unfinished.held();
-        let crowds = self.budget.crowds.load(Ordering::Relaxed);
-        let is_known = match &self.place {
-            Some(place) => place.held == held && place.crowds == crowds,
-            None => held <= SMALL,
+    /// Updates the body's entry in the budget, if anything has changed.
+    fn wait(&mut self, waker: &Waker) -> Result<(), RequestBodyError> {
+        let held = self.buffered.held();
+        let evictions = self.budget.evictions.load(Ordering::Relaxed);
+        let is_known = match &self.entry {
+            Some(entry) => entry.held == held && entry.evictions == evictions,
+            None => held <= MIN_TRACKED_BYTES,
         };
         if is_known {
             return Ok(());
         }
-        let before = self.place.take().map(|place| place.number);
+        let before = self.entry.take().map(|entry| entry.number);
         let number = self.budget.wait(before, held, waker);
-        self.place = Some(Place {
-            number: number.ok_or(Broken::Crowded)?,
+        self.entry = Some(Registration {
+            number: number.ok_or(RequestBodyError::Evicted)?,
             held,
-            crowds,
+            evictions,
         });
         Ok(())
     }
 }
 
-impl Drop for Arriving {
+impl Drop for RequestBody {
     fn drop(&mut self) {
-        self.leave();
+        self.deregister();
     }
 }
 
-impl Body for Arriving {
+impl Body for RequestBody {
     type Data = Bytes;
-    type Error = Broken;
+    type Error = RequestBodyError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Broken>>> {
-        let arriving = self.get_mut();
-        let polled = Pin::new(&mut arriving.body).poll_frame(context);
+    ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
+        let this = self.get_mut();
+        let polled = Pin::new(&mut this.body).poll_frame(context);
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
-                // Ignore bodies that are complete: nearly all requests arrive at once.
+                // Skip complete bodies: almost all requests arrive in one chunk.
                 if let Some(data) = frame.data_ref()
-                    && !arriving.body.is_end_stream()
+                    && !this.body.is_end_stream()
                 {
-                    arriving.unfinished.take(data);
+                    this.buffered.take(data);
                 }
             }
-            Poll::Ready(_) => arriving.leave(),
+            Poll::Ready(_) => this.deregister(),
             Poll::Pending => {
-                if let Err(crowded) = arriving.wait(context.waker()) {
-                    return Poll::Ready(Some(Err(crowded)));
+                if let Err(error) = this.wait(context.waker()) {
+                    return Poll::Ready(Some(Err(error)));
                 }
             }
         }
-        polled.map_err(Broken::Gone)
+        polled.map_err(RequestBodyError::Disconnected)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -211,25 +216,26 @@ impl Body for Arriving {
     }
 }
 
-/// How much of an unfinished body is held in memory.
-enum Unfinished {
+/// How much of a partially received body is held in memory.
+enum Buffered {
     /// All of the body so far.
     Body(usize),
-    /// With gRPC, only the last message: those before it were used.
-    Message(Begun),
+    /// For gRPC, only the last message: earlier ones have been consumed.
+    Message(PartialMessage),
 }
 
 #[derive(Default)]
-struct Begun {
-    prefix: [u8; PREFIX],
+struct PartialMessage {
+    prefix: [u8; GRPC_PREFIX_LEN],
     held: usize,
 }
 
-impl Begun {
-    /// How long the message is with its prefix, once that is known.
+impl PartialMessage {
+    /// Returns the length of the message including its prefix, once that is known.
     fn length(&self) -> Option<usize> {
         let [_, length @ ..] = self.prefix;
-        (self.held >= PREFIX).then(|| PREFIX + u32::from_be_bytes(length) as usize)
+        (self.held >= GRPC_PREFIX_LEN)
+            .then(|| GRPC_PREFIX_LEN + u32::from_be_bytes(length) as usize)
     }
 
     fn take(&mut self, mut data: &[u8]) {
@@ -250,18 +256,18 @@ impl Begun {
     }
 }
 
-impl Unfinished {
+impl Buffered {
     fn take(&mut self, data: &[u8]) {
         match self {
-            Self::Body(held) => *held += data.len() + PIECE,
-            Self::Message(begun) => begun.take(data),
+            Self::Body(held) => *held += data.len() + CHUNK_OVERHEAD,
+            Self::Message(partial) => partial.take(data),
         }
     }
 
     fn held(&self) -> usize {
         match self {
             Self::Body(held) => *held,
-            Self::Message(begun) => begun.held,
+            Self::Message(partial) => partial.held,
         }
     }
 }
@@ -283,25 +289,25 @@ mod tests {
     }
 
     #[test]
-    fn the_request_body_that_was_silent_longest_makes_room() {
+    fn the_longest_idle_request_body_is_evicted() {
         let budget = Budget::new(100);
         let woken: [Arc<Woken>; 3] = Default::default();
         let [silent, slow, new] = woken.clone().map(Waker::from);
-        let silent_place = budget.wait(None, 40, &silent);
-        let slow_place = budget.wait(None, 30, &slow);
-        // The slow one has heard something meanwhile, the silent one has not.
-        let slow_place = budget.wait(slow_place, 40, &slow);
-        let new_place = budget.wait(None, 50, &new);
+        let silent_entry = budget.wait(None, 40, &silent);
+        let slow_entry = budget.wait(None, 30, &slow);
+        // The slow body has received data in the meantime; the silent one has not.
+        let slow_entry = budget.wait(slow_entry, 40, &slow);
+        let new_entry = budget.wait(None, 50, &new);
         let woken = woken.map(|woken| woken.0.load(Ordering::Relaxed));
         assert_eq!(woken, [1, 0, 0]);
-        assert_eq!(budget.wait(silent_place, 40, &silent), None);
-        assert!(budget.wait(slow_place, 40, &slow).is_some());
-        assert!(budget.wait(new_place, 60, &new).is_some());
+        assert_eq!(budget.wait(silent_entry, 40, &silent), None);
+        assert!(budget.wait(slow_entry, 40, &slow).is_some());
+        assert!(budget.wait(new_entry, 60, &new).is_some());
         assert_eq!(budget.waiting.lock().held, 100);
     }
 
     #[test]
-    fn only_the_last_grpc_message_counts_in_pieces_of_any_size() {
+    fn only_the_last_grpc_message_counts_for_any_chunk_size() {
         let message = |length: u8| [vec![0, 0, 0, 0, length], vec![7; length.into()]].concat();
         let all = [message(9), message(0), message(20)].concat();
         let expected = |sent: usize| match sent {
@@ -310,11 +316,11 @@ mod tests {
             _ => sent - 19,
         };
         for cut in 0..=all.len() {
-            let mut begun = Begun::default();
-            begun.take(&all[..cut]);
-            assert_eq!(begun.held, expected(cut), "{cut}");
-            begun.take(&all[cut..]);
-            assert_eq!(begun.held, 25, "cut at {cut}");
+            let mut partial = PartialMessage::default();
+            partial.take(&all[..cut]);
+            assert_eq!(partial.held, expected(cut), "{cut}");
+            partial.take(&all[cut..]);
+            assert_eq!(partial.held, 25, "cut at {cut}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The sockets that connections come to: TCP or unix sockets, whose connections may speak TLS, or do without, or both.
+//! TCP and Unix listening sockets that accept TLS, plaintext, or both.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::fs::FileTypeExt as _;
@@ -12,35 +12,35 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
 /// A connection, before any handshake.
-pub(super) type Raw = Either<TcpStream, UnixStream>;
+pub(super) type RawStream = Either<TcpStream, UnixStream>;
 
-/// How many new connections may wait to be accepted. The client of one more waits for a second or longer.
+/// The listen backlog. A client that overflows it waits for a second or longer.
 const BACKLOG: i32 = 4096;
 
-/// The other end of a unix socket.
-const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// The address that is reported for Unix sockets.
+const UNIX_PEER_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// What connections may speak.
+/// The schemes that a socket accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Speech {
-    /// HTTP as it is.
+pub struct AllowedSchemes {
+    /// Plaintext HTTP.
     pub plain: bool,
     /// HTTP over TLS.
     pub tls: bool,
 }
 
-/// Where a socket is bound, and what its connections may speak.
+/// The address of a bound socket, and the schemes that it accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bound {
-    /// Its address. A unix socket has that of this machine, without a port.
+pub struct BoundAddress {
+    /// The socket address. For a Unix socket, this is loopback with port 0.
     pub address: SocketAddr,
-    /// The file of a unix socket.
+    /// The path of a Unix socket.
     pub path: Option<PathBuf>,
-    /// What its connections may speak.
-    pub speech: Speech,
+    /// The accepted schemes.
+    pub schemes: AllowedSchemes,
 }
 
-impl fmt::Display for Bound {
+impl fmt::Display for BoundAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.path {
             Some(path) => write!(f, "{}", path.display()),
@@ -52,26 +52,26 @@ impl fmt::Display for Bound {
 /// A bound socket, for [`super::Listeners::start`].
 pub struct Socket {
     listener: Listener,
-    pub(super) bound: Bound,
+    pub(super) bound: BoundAddress,
 }
 
 enum Listener {
     Tcp(std::net::TcpListener),
-    Unix(StdUnixListener, Name),
+    Unix(StdUnixListener, SocketFile),
 }
 
-/// The file of a unix socket. It goes with the socket.
-pub(super) struct Name(PathBuf);
+/// The file of a Unix socket. It is removed on drop.
+pub(super) struct SocketFile(PathBuf);
 
-impl Drop for Name {
+impl Drop for SocketFile {
     fn drop(&mut self) {
-        // Somebody may have removed it.
+        // The file may have been removed already.
         let _ = fs::remove_file(&self.0);
     }
 }
 
 impl Socket {
-    /// Binds an address, or a unix socket if there is a path. Its connections may not speak anything yet.
+    /// Binds `address`, or a Unix socket if `path` is given. No scheme is allowed yet.
     pub fn bind(address: SocketAddr, path: Option<&Path>) -> io::Result<Self> {
         let (listener, address) = match path {
             None => {
@@ -85,47 +85,50 @@ impl Socket {
             Some(path) => {
                 let socket = bind_unix(path)?;
                 socket.set_nonblocking(true)?;
-                (Listener::Unix(socket, Name(path.to_owned())), HERE)
+                (
+                    Listener::Unix(socket, SocketFile(path.to_owned())),
+                    UNIX_PEER_ADDRESS,
+                )
             }
         };
         Ok(Self {
             listener,
-            bound: Bound {
+            bound: BoundAddress {
                 address,
                 path: path.map(Path::to_owned),
-                speech: Speech::default(),
+                schemes: AllowedSchemes::default(),
             },
         })
     }
 
-    /// Lets connections speak TLS, or plain HTTP, beside what they may speak already.
-    pub fn admit(&mut self, is_secure: bool) {
-        let speech = &mut self.bound.speech;
+    /// Additionally allows TLS, or plaintext if `is_secure` is false.
+    pub fn allow_scheme(&mut self, is_secure: bool) {
+        let schemes = &mut self.bound.schemes;
         if is_secure {
-            speech.tls = true;
+            schemes.tls = true;
         } else {
-            speech.plain = true;
+            schemes.plain = true;
         }
     }
 
-    /// Where it is bound.
-    pub fn bound(&self) -> &Bound {
+    /// Returns the bound address.
+    pub fn bound(&self) -> &BoundAddress {
         &self.bound
     }
 
-    /// Puts the socket on the runtime of the caller.
+    /// Registers the socket with the current runtime.
     pub(super) fn listen(self) -> io::Result<Listening> {
         Ok(match self.listener {
             Listener::Tcp(socket) => Listening::Tcp(TcpListener::from_std(socket)?),
-            Listener::Unix(socket, name) => Listening::Unix {
+            Listener::Unix(socket, file) => Listening::Unix {
                 socket: UnixListener::from_std(socket)?,
-                _name: name,
+                _file: file,
             },
         })
     }
 }
 
-/// Binds a unix socket. The file of a former process is replaced, unless somebody still answers there.
+/// Binds a Unix socket. A stale socket file is replaced, unless a process still listens on it.
 fn bind_unix(path: &Path) -> io::Result<StdUnixListener> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
     if is_socket {
@@ -137,33 +140,38 @@ fn bind_unix(path: &Path) -> io::Result<StdUnixListener> {
     StdUnixListener::bind(path)
 }
 
-/// A socket on a runtime.
+/// A socket that is registered with a runtime.
 pub(super) enum Listening {
     Tcp(TcpListener),
-    Unix { socket: UnixListener, _name: Name },
+    Unix {
+        socket: UnixListener,
+        _file: SocketFile,
+    },
 }
 
 impl Listening {
-    pub(super) async fn accept(&self) -> io::Result<(Raw, SocketAddr)> {
+    pub(super) async fn accept(&self) -> io::Result<(RawStream, SocketAddr)> {
         Ok(match self {
             Self::Tcp(socket) => {
                 let (stream, address) = socket.accept().await?;
                 (Either::Left(stream), address)
             }
-            Self::Unix { socket, .. } => (Either::Right(socket.accept().await?.0), HERE),
+            Self::Unix { socket, .. } => {
+                (Either::Right(socket.accept().await?.0), UNIX_PEER_ADDRESS)
+            }
         })
     }
 }
 
-/// A connection on its way from one runtime to another: it belongs to the reactor that registered it.
-pub(super) enum Moving {
+/// A connection that is moving between runtimes. A tokio stream belongs to the reactor that registered it.
+pub(super) enum DetachedStream {
     Tcp(std::net::TcpStream),
     Unix(StdUnixStream),
 }
 
-impl Moving {
-    /// Takes a connection off its runtime.
-    pub(super) fn new(stream: Raw) -> io::Result<Self> {
+impl DetachedStream {
+    /// Deregisters a connection from its runtime.
+    pub(super) fn new(stream: RawStream) -> io::Result<Self> {
         Ok(match stream {
             Either::Left(stream) => {
                 stream.set_nodelay(true)?;
@@ -173,8 +181,8 @@ impl Moving {
         })
     }
 
-    /// Puts the connection on the runtime of the caller.
-    pub(super) fn arrive(self) -> io::Result<Raw> {
+    /// Registers the connection with the current runtime.
+    pub(super) fn attach(self) -> io::Result<RawStream> {
         Ok(match self {
             Self::Tcp(stream) => Either::Left(TcpStream::from_std(stream)?),
             Self::Unix(stream) => Either::Right(UnixStream::from_std(stream)?),
@@ -182,8 +190,8 @@ impl Moving {
     }
 }
 
-/// The first bytes of a connection, which stay unread. Returns how many there are.
-pub(super) async fn peek(stream: &Raw, first: &mut [u8]) -> io::Result<usize> {
+/// Reads the first bytes of a connection without consuming them. Returns their number.
+pub(super) async fn peek(stream: &RawStream, first: &mut [u8]) -> io::Result<usize> {
     let stream = match stream {
         Either::Left(stream) => return stream.peek(first).await,
         Either::Right(stream) => stream,
@@ -206,20 +214,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_of_a_former_unix_socket_is_replaced_but_not_one_in_use() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("socket");
-        let first = Socket::bind(HERE, Some(&path)).unwrap();
-        let refusal = Socket::bind(HERE, Some(&path)).err().unwrap();
-        assert_eq!(refusal.kind(), io::ErrorKind::AddrInUse);
+    fn a_stale_unix_socket_file_is_replaced_but_not_one_in_use() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("socket");
+        let first = Socket::bind(UNIX_PEER_ADDRESS, Some(&path)).unwrap();
+        let error = Socket::bind(UNIX_PEER_ADDRESS, Some(&path)).err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::AddrInUse);
         drop(first);
         assert!(!path.exists());
-        // As after a kill: the file stays, and nobody listens.
+        // As after a kill: the file remains, but no process listens on it.
         drop(StdUnixListener::bind(&path).unwrap());
         assert!(path.exists());
-        drop(Socket::bind(HERE, Some(&path)).unwrap());
+        drop(Socket::bind(UNIX_PEER_ADDRESS, Some(&path)).unwrap());
         fs::write(&path, "something else").unwrap();
-        assert!(Socket::bind(HERE, Some(&path)).is_err());
+        assert!(Socket::bind(UNIX_PEER_ADDRESS, Some(&path)).is_err());
         assert_eq!(fs::read(&path).unwrap(), b"something else");
     }
 }

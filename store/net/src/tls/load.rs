@@ -1,4 +1,4 @@
-//! Reads the files that the settings name, and makes of them what connections need.
+//! Loads the configured files and builds the rustls configurations.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -16,27 +16,27 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
-use super::verify::{OfClients, OfServers, Rules};
-use super::{Clients, Identity, Settings};
+use super::verify::{ClientVerifier, Rules, ServerVerifier};
+use super::{ClientAuthMode, Identity, Settings};
 
-/// What the files held when they were last read.
+/// The configuration built from the files when they were last read.
 #[derive(Clone)]
 pub(super) struct Loaded {
-    pub(super) stamps: Vec<Stamp>,
-    /// For connections that come in; none without a certificate to show.
+    pub(super) stamps: Vec<FileStamp>,
+    /// For incoming connections. `None` if there is no server certificate.
     pub(super) server: Option<Arc<ServerConfig>>,
-    /// Checks the certificates of these, if they are asked for one.
-    pub(super) clients: Option<Arc<OfClients>>,
-    /// For connections that this side makes.
+    /// Verifies client certificates, if they are requested.
+    pub(super) clients: Option<Arc<ClientVerifier>>,
+    /// For outgoing connections.
     pub(super) client: Arc<ClientConfig>,
-    /// When the certificates of each file expire, in seconds since 1970.
+    /// The expiry of each certificate file, as a Unix timestamp.
     pub(super) expiries: Vec<(PathBuf, i64)>,
 }
 
-/// Tells whether a file has changed; none if it is not there.
-type Stamp = Option<[i64; 6]>;
+/// File metadata that is compared to detect changes. `None` if the file does not exist.
+type FileStamp = Option<[i64; 6]>;
 
-fn stamp(path: &Path) -> Stamp {
+fn stamp(path: &Path) -> FileStamp {
     let found = fs::metadata(path).ok()?;
     Some([
         found.ino().cast_signed(),
@@ -48,24 +48,21 @@ fn stamp(path: &Path) -> Stamp {
     ])
 }
 
-fn about(path: &Path, error: impl Display) -> io::Error {
+fn file_error(path: &Path, error: impl Display) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
-    let found: Vec<_> = found.map_err(|error| about(path, error))?;
+    let found: Vec<_> = found.map_err(|error| file_error(path, error))?;
     if found.is_empty() {
-        return Err(about(
-            path,
-            "there is no certificate in PEM form in this file",
-        ));
+        return Err(file_error(path, "the file contains no PEM certificate"));
     }
     Ok(found)
 }
 
-/// The certificates of some files as PEM, each once, and without any key that lies beside them.
-pub fn public_parts<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<String> {
+/// Returns the certificates in `paths` as PEM, without duplicates and without any private keys in the same files.
+pub fn certificates_pem<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<String> {
     let mut all = String::new();
     for path in paths {
         for one in certificates(path)? {
@@ -82,25 +79,26 @@ pub fn public_parts<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Res
     Ok(all)
 }
 
-fn authorities<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<RootCertStore> {
+fn load_roots<'a>(paths: impl IntoIterator<Item = &'a PathBuf>) -> io::Result<RootCertStore> {
     let mut all = RootCertStore::empty();
     for path in paths {
         for one in certificates(path)? {
-            all.add(one).map_err(|error| about(path, error))?;
+            all.add(one).map_err(|error| file_error(path, error))?;
         }
     }
     Ok(all)
 }
 
-/// When the certificates of a file expire, in seconds since 1970. Of a chain, all are needed; of authorities, the last
-/// one counts, since an old one may stay in the file beside the new one.
-pub(super) fn expiry(path: &Path, are_authorities: bool) -> io::Result<i64> {
+/// Returns the expiry of a certificate file as a Unix timestamp. For a chain this is the earliest one. For a CA bundle
+/// it is the latest, because an old CA may remain next to its replacement.
+pub(super) fn expiry(path: &Path, is_ca: bool) -> io::Result<i64> {
     let mut ends = Vec::new();
     for one in certificates(path)? {
-        let (_, parsed) = X509Certificate::from_der(&one).map_err(|error| about(path, error))?;
+        let (_, parsed) =
+            X509Certificate::from_der(&one).map_err(|error| file_error(path, error))?;
         ends.push(parsed.validity().not_after.timestamp());
     }
-    let end = if are_authorities {
+    let end = if is_ca {
         ends.into_iter().max()
     } else {
         ends.into_iter().min()
@@ -108,9 +106,9 @@ pub(super) fn expiry(path: &Path, are_authorities: bool) -> io::Result<i64> {
     Ok(end.unwrap_or_default())
 }
 
-/// The serial numbers of revoked certificates. The file is DER, as etcd needs it, or PEM.
+/// Returns the serial numbers of revoked certificates. The file is DER, as etcd requires, or PEM.
 fn revoked(path: &Path) -> io::Result<BTreeSet<Vec<u8>>> {
-    let bytes = fs::read(path).map_err(|error| about(path, error))?;
+    let bytes = fs::read(path).map_err(|error| file_error(path, error))?;
     let lists = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
     let lists = match lists {
         Ok(lists) if !lists.is_empty() => lists,
@@ -119,7 +117,7 @@ fn revoked(path: &Path) -> io::Result<BTreeSet<Vec<u8>>> {
     let mut serials = BTreeSet::new();
     for list in &lists {
         let (_, list) =
-            CertificateRevocationList::from_der(list).map_err(|error| about(path, error))?;
+            CertificateRevocationList::from_der(list).map_err(|error| file_error(path, error))?;
         let revoked = list.iter_revoked_certificates();
         serials.extend(revoked.map(|one| one.raw_serial().to_vec()));
     }
@@ -129,21 +127,21 @@ fn revoked(path: &Path) -> io::Result<BTreeSet<Vec<u8>>> {
 impl Identity {
     fn read(&self) -> io::Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
         let key = PrivateKeyDer::from_pem_file(&self.key);
-        let key = key.map_err(|error| about(&self.key, error))?;
+        let key = key.map_err(|error| file_error(&self.key, error))?;
         Ok((certificates(&self.certificate)?, key))
     }
 }
 
 impl Settings {
-    /// The state of all files. Taken before they are read, so that a later change is noticed.
-    pub(super) fn stamps(&self) -> Vec<Stamp> {
+    /// Returns the stamps of all files. They are taken before reading, so that a concurrent change is detected.
+    pub(super) fn stamps(&self) -> Vec<FileStamp> {
         let identities = self.identity.iter().chain(&self.client_identity);
         let identities = identities.flat_map(|one| [&one.certificate, &one.key]);
         let others = [
-            &self.authorities,
-            &self.more_authorities,
-            &self.proxy_authorities,
-            &self.revoked,
+            &self.ca_file,
+            &self.extra_ca_file,
+            &self.proxy_ca_file,
+            &self.crl_file,
         ];
         identities
             .chain(others.into_iter().flatten())
@@ -153,17 +151,18 @@ impl Settings {
 
     pub(super) fn load(&self) -> io::Result<Loaded> {
         let stamps = self.stamps();
-        let authorities = Arc::new(self.trusted()?);
+        let roots = Arc::new(self.trusted()?);
         let rules = Arc::new(Rules {
             allowed: self.allowed.clone(),
             revoked: self
-                .revoked
+                .crl_file
                 .as_deref()
                 .map_or(Ok(BTreeSet::new()), revoked)?,
         });
-        let asks = self.identity.is_some() && self.clients != Clients::Unasked;
-        let clients = asks
-            .then(|| self.of_clients(&authorities, &rules))
+        let requests_certificate =
+            self.identity.is_some() && self.client_auth != ClientAuthMode::Disabled;
+        let clients = requests_certificate
+            .then(|| self.client_verifier(&roots, &rules))
             .transpose()?;
         let server = match &self.identity {
             Some(identity) => Some(Arc::new(self.server(identity, clients.clone())?)),
@@ -174,13 +173,9 @@ impl Settings {
             let path = &identity.certificate;
             expiries.push((path.clone(), expiry(path, false)?));
         }
-        for path in [
-            &self.authorities,
-            &self.more_authorities,
-            &self.proxy_authorities,
-        ]
-        .into_iter()
-        .flatten()
+        for path in [&self.ca_file, &self.extra_ca_file, &self.proxy_ca_file]
+            .into_iter()
+            .flatten()
         {
             expiries.push((path.clone(), expiry(path, true)?));
         }
@@ -188,17 +183,17 @@ impl Settings {
             stamps,
             server,
             clients,
-            client: Arc::new(self.client(authorities, rules)?),
+            client: Arc::new(self.client(roots, rules)?),
             expiries,
         })
     }
 
     fn trusted(&self) -> io::Result<RootCertStore> {
         let mut trusted = RootCertStore::empty();
-        if let Some(bundle) = &self.bundle {
-            let found = CertificateDer::pem_slice_iter(bundle).collect::<Result<Vec<_>, _>>();
+        if let Some(ca_bundle) = &self.ca_bundle {
+            let found = CertificateDer::pem_slice_iter(ca_bundle).collect::<Result<Vec<_>, _>>();
             let (added, _) = trusted.add_parsable_certificates(found.unwrap_or_default());
-            // The text is upstream's.
+            // The message matches upstream's.
             return match added {
                 0 => Err(io::Error::other(
                     "unable to load root certificates: unable to parse bytes as PEM block",
@@ -206,10 +201,10 @@ impl Settings {
                 _ => Ok(trusted),
             };
         }
-        match &self.authorities {
-            Some(path) => trusted = authorities(iter::once(path).chain(&self.more_authorities))?,
-            // As in etcd, those of the system.
-            None if !self.trusts_any_server || self.clients != Clients::Unasked => {
+        match &self.ca_file {
+            Some(path) => trusted = load_roots(iter::once(path).chain(&self.extra_ca_file))?,
+            // As in etcd, fall back to the system roots.
+            None if !self.insecure_skip_verify || self.client_auth != ClientAuthMode::Disabled => {
                 trusted.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
             }
             None => {}
@@ -217,26 +212,24 @@ impl Settings {
         Ok(trusted)
     }
 
-    fn of_clients(
+    fn client_verifier(
         &self,
         trusted: &Arc<RootCertStore>,
         rules: &Arc<Rules>,
-    ) -> io::Result<Arc<OfClients>> {
-        let verifier = |authorities| {
-            let builder = WebPkiClientVerifier::builder_with_provider(
-                authorities,
-                self.protocol.provider.clone(),
-            );
+    ) -> io::Result<Arc<ClientVerifier>> {
+        let verifier = |roots| {
+            let builder =
+                WebPkiClientVerifier::builder_with_provider(roots, self.protocol.provider.clone());
             builder.build().map_err(io::Error::other)
         };
-        let proxies = Arc::new(authorities(&self.proxy_authorities)?);
-        Ok(Arc::new(OfClients {
+        let proxies = Arc::new(load_roots(&self.proxy_ca_file)?);
+        Ok(Arc::new(ClientVerifier {
             hints: [trusted.subjects(), proxies.subjects()].concat(),
             signed: verifier(trusted.clone())?,
             proxies: (!proxies.is_empty())
                 .then(|| verifier(proxies))
                 .transpose()?,
-            is_strict: self.clients == Clients::Required,
+            is_required: self.client_auth == ClientAuthMode::Required,
             rules: rules.clone(),
         }))
     }
@@ -244,7 +237,7 @@ impl Settings {
     fn server(
         &self,
         identity: &Identity,
-        clients: Option<Arc<OfClients>>,
+        clients: Option<Arc<ClientVerifier>>,
     ) -> io::Result<ServerConfig> {
         let provider = &self.protocol.provider;
         let builder = ServerConfig::builder_with_provider(provider.clone())
@@ -257,26 +250,22 @@ impl Settings {
         let (chain, key) = identity.read()?;
         let mut config = builder
             .with_single_cert(chain, key)
-            .map_err(|error| about(&identity.certificate, error))?;
+            .map_err(|error| file_error(&identity.certificate, error))?;
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // A resumed connection would not show its certificate again.
+        // A resumed session would not present its certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)
     }
 
-    fn client(
-        &self,
-        authorities: Arc<RootCertStore>,
-        rules: Arc<Rules>,
-    ) -> io::Result<ClientConfig> {
+    fn client(&self, roots: Arc<RootCertStore>, rules: Arc<Rules>) -> io::Result<ClientConfig> {
         let provider = &self.protocol.provider;
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&self.protocol.versions)
             .map_err(io::Error::other)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(OfServers {
-                authorities: (!self.trusts_any_server).then_some(authorities),
+            .with_custom_certificate_verifier(Arc::new(ServerVerifier {
+                roots: (!self.insecure_skip_verify).then_some(roots),
                 algorithms: provider.signature_verification_algorithms,
                 rules,
             }));
@@ -285,7 +274,7 @@ impl Settings {
                 let (chain, key) = identity.read()?;
                 builder
                     .with_client_auth_cert(chain, key)
-                    .map_err(|error| about(&identity.certificate, error))?
+                    .map_err(|error| file_error(&identity.certificate, error))?
             }
             None => match &self.client_pem {
                 Some(pem) => {

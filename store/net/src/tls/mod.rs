@@ -1,15 +1,15 @@
-//! TLS, for connections that come in and for those that a node makes.
+//! TLS for incoming and outgoing connections.
 //!
-//! Certificates, authorities and revocations are files. Each handshake uses what the files hold at that moment, so a new
-//! certificate needs no restart; connections that are open stay open. Every connection shows its certificate anew: none
-//! is resumed.
+//! Certificates, CAs and revocation lists are files that are reloaded when a handshake finds them changed, so rotation
+//! needs no restart. Open connections are not affected. Session resumption is disabled, so every connection presents
+//! its certificate.
 //!
-//! A handshake takes up to a millisecond of computing. So handshakes run on threads of their own, a few at a time, and the
-//! threads that serve connections are free for requests. Those between members have one for themselves: a member must
-//! connect within an election timeout, also while thousands of clients connect again.
+//! A handshake takes up to a millisecond of CPU time, so handshakes run on a few dedicated threads instead of the
+//! threads that serve requests. Peer handshakes have their own thread: a member must connect within an election
+//! timeout, even while thousands of clients reconnect.
 //!
-//! - `protocol`: versions and ciphers. `verify`: which certificates are accepted.
-//! - `load`: reads the files. `made`: certificates that a node makes for itself.
+//! - `protocol`: versions and cipher suites. `verify`: certificate verification.
+//! - `load`: reads the files. `self_signed`: generates certificates.
 
 mod load;
 mod protocol;
@@ -26,136 +26,139 @@ use std::thread::available_parallelism;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use load::Loaded;
-pub use load::public_parts;
+pub use load::certificates_pem;
 pub use protocol::Protocol;
 use rustls::pki_types::ServerName;
-pub use self_signed::{Making, write};
+pub use self_signed::{SelfSignedOptions, write_private_file};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
-pub use verify::{Allowed, Holder, is_for};
+pub use verify::{AllowedNames, CertificateSubject, matches_host};
 
 use crate::shard::Shards;
 
-/// A certificate and its key: the names of PEM files.
+/// The paths of a certificate and its key, both in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The certificate, and those of its issuers after it.
+    /// The certificate, followed by its intermediates.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The private key.
     pub key: PathBuf,
 }
 
-/// Whether clients show a certificate.
+/// Whether client certificates are requested.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Clients {
-    /// They are not asked for one.
+pub enum ClientAuthMode {
+    /// No certificate is requested.
     #[default]
-    Unasked,
-    /// They may. The handshake takes any certificate, and [`Shown`] tells who has signed it.
-    Asked,
-    /// They must.
+    Disabled,
+    /// A certificate is optional. The handshake accepts any, and [`PresentedCertificate`] records whether it is
+    /// trusted.
+    Optional,
+    /// A trusted certificate is required.
     Required,
 }
 
-/// What one port, or one kind of connections, needs for TLS.
+/// The TLS settings of one port or one class of connections.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// What is shown to clients. Without it, this side only makes connections.
+    /// The server certificate. Without it, only outgoing connections are possible.
     pub identity: Option<Identity>,
-    /// What is shown to servers, if that is something else.
+    /// The client certificate, if it differs from `identity`.
     pub client_identity: Option<Identity>,
-    /// If set, `identity` is made at the start unless it is there.
-    pub making: Option<Making>,
-    /// The authorities that the others' certificates come from; those of the system if none.
-    pub authorities: Option<PathBuf>,
-    /// These authorities as PEM, if they are not in a file.
-    pub bundle: Option<Bytes>,
-    /// More authorities, beside those.
-    pub more_authorities: Option<PathBuf>,
-    /// The authorities of proxies, which speak for other users. Only where clients are asked for a certificate.
-    pub proxy_authorities: Option<PathBuf>,
-    /// What is shown to servers, as PEM with certificate and key, if it is not in files.
+    /// If set, `identity` is generated at startup unless it exists.
+    pub self_signed: Option<SelfSignedOptions>,
+    /// The trusted CAs. Defaults to the system roots.
+    pub ca_file: Option<PathBuf>,
+    /// The trusted CAs as inline PEM, instead of a file.
+    pub ca_bundle: Option<Bytes>,
+    /// Additional trusted CAs.
+    pub extra_ca_file: Option<PathBuf>,
+    /// The CAs of authenticating proxies, which act on behalf of other users. Used only if client certificates are
+    /// requested.
+    pub proxy_ca_file: Option<PathBuf>,
+    /// The client certificate and key as inline PEM, instead of files.
     pub client_pem: Option<Bytes>,
-    /// Whether clients show a certificate.
-    pub clients: Clients,
-    /// Whether the common name of a client's certificate is the name of a user.
-    pub names_users: bool,
-    /// Whether servers are not checked: where all make their own certificates, nobody can.
-    pub trusts_any_server: bool,
-    /// A list of revoked certificates.
-    pub revoked: Option<PathBuf>,
-    /// Which names the others' certificates must have.
-    pub allowed: Allowed,
-    /// Versions and ciphers.
+    /// Whether client certificates are requested.
+    pub client_auth: ClientAuthMode,
+    /// Whether the common name of a client certificate is taken as the user name.
+    pub common_name_is_user: bool,
+    /// Whether server certificates are not verified. Self-signed peer certificates cannot be.
+    pub insecure_skip_verify: bool,
+    /// A certificate revocation list.
+    pub crl_file: Option<PathBuf>,
+    /// The names that remote certificates must have.
+    pub allowed: AllowedNames,
+    /// Versions and cipher suites.
     pub protocol: Protocol,
-    /// Whether the connections that this side makes are for HTTP/1.1, and not for HTTP/2.
+    /// Whether outgoing connections negotiate HTTP/1.1 instead of HTTP/2.
     pub is_http_1: bool,
-    /// Whether the connections are those between members.
-    pub is_between_members: bool,
+    /// Whether these are peer connections.
+    pub is_peer: bool,
 }
 
-/// TLS for one port, or for one kind of connections.
+/// TLS for one port or one class of connections.
 pub struct Tls {
     settings: Settings,
     loaded: ArcSwap<Loaded>,
 }
 
-/// A certificate that a client has shown. The client has its key.
+/// A certificate that a client has presented. The client has proven that it holds the key.
 #[derive(Clone, Debug)]
-pub struct Shown {
-    /// In DER.
+pub struct PresentedCertificate {
+    /// The certificate in DER.
     pub certificate: Bytes,
-    /// Whether it was valid at the handshake, and comes from a trusted authority.
+    /// Whether it was valid at the time of the handshake and signed by a trusted CA.
     pub is_trusted: bool,
-    /// The same with the authorities of proxies.
-    pub is_of_proxy: bool,
+    /// Whether it was valid and signed by a proxy CA.
+    pub is_proxy: bool,
 }
 
-/// A connection of a client after its handshake.
-pub struct Secured<S> {
-    /// What HTTP runs on.
+/// An incoming connection after its TLS handshake.
+pub struct AcceptedTls<S> {
+    /// The encrypted stream.
     pub stream: Box<server::TlsStream<S>>,
-    /// Whether both sides agreed on HTTP/2.
+    /// Whether HTTP/2 was negotiated.
     pub is_http2: bool,
-    /// The client's certificate, if it has one.
-    pub shown: Option<Shown>,
-    /// The user that this certificate names, if the settings say that it names one.
+    /// The client certificate, if one was presented.
+    pub client_certificate: Option<PresentedCertificate>,
+    /// The user named by the certificate, if [`Settings::common_name_is_user`] is set.
     pub user: Option<Arc<str>>,
 }
 
-/// The threads for handshakes: half as many as there are cores, so that handshakes alone never take all of them.
-static THREADS: LazyLock<Option<Shards>> = LazyLock::new(|| {
+/// The handshake threads: half as many as there are cores, so that handshakes cannot occupy all of them.
+static HANDSHAKE_THREADS: LazyLock<Option<Shards>> = LazyLock::new(|| {
     let cores = available_parallelism().map_or(1, usize::from);
     start_threads("handshake", cores / 2)
 });
 
-/// The thread for handshakes between members.
-static MEMBERS: LazyLock<Option<Shards>> = LazyLock::new(|| start_threads("tls-members", 1));
+/// The thread for peer handshakes.
+static PEER_HANDSHAKE_THREAD: LazyLock<Option<Shards>> =
+    LazyLock::new(|| start_threads("tls-members", 1));
 
-fn start_threads(kind: &str, count: usize) -> Option<Shards> {
-    let started = Shards::start_as(kind, count);
+fn start_threads(name: &str, count: usize) -> Option<Shards> {
+    let started = Shards::start_named(name, count);
     let started = started.inspect_err(|error| {
-        tracing::warn!(%error, "there are no threads for TLS handshakes, so they may delay requests");
+        tracing::warn!(%error, "cannot start the TLS handshake threads; handshakes may delay requests");
     });
     started.ok()
 }
 
-/// The thread whose turn is next.
-static TURN: AtomicUsize = AtomicUsize::new(0);
+/// The round-robin counter for handshake threads.
+static NEXT_THREAD: AtomicUsize = AtomicUsize::new(0);
 
 impl Tls {
-    /// Reads all files for the first time. An error names the file.
+    /// Loads all files for the first time. An error names the file.
     pub fn open(settings: Settings) -> io::Result<Arc<Self>> {
-        if let (Some(making), Some(identity)) = (&settings.making, &settings.identity) {
-            making.make(identity)?;
+        if let (Some(self_signed), Some(identity)) = (&settings.self_signed, &settings.identity) {
+            self_signed.ensure_exists(identity)?;
         }
         let loaded = ArcSwap::from_pointee(settings.load()?);
         Ok(Arc::new(Self { settings, loaded }))
     }
 
-    /// What the files hold now. If they cannot be used, what they held before.
+    /// Returns the configuration, reloading it if the files have changed. If reloading fails, the previous one is kept.
     fn current(&self) -> Arc<Loaded> {
         let known = self.loaded.load_full();
         let stamps = self.settings.stamps();
@@ -164,13 +167,13 @@ impl Tls {
         }
         let fresh = match self.settings.load() {
             Ok(loaded) => {
-                tracing::info!("certificates have changed; new connections use the new ones");
+                tracing::info!("reloaded certificates; new connections use them");
                 loaded
             }
             Err(error) => {
                 tracing::warn!(
                     %error,
-                    "certificates have changed and cannot be used; the old ones stay in use until the files change again"
+                    "cannot reload certificates; keeping the old ones until the files change again"
                 );
                 Loaded {
                     stamps,
@@ -183,65 +186,66 @@ impl Tls {
         fresh
     }
 
-    /// When the certificates of each file expire, in seconds since 1970.
+    /// Returns the expiry of each certificate file, as a Unix timestamp.
     pub fn expiries(&self) -> Vec<(PathBuf, i64)> {
         self.current().expiries.clone()
     }
 
-    /// Does a handshake on another thread. If nobody waits for it any more, it is given up.
-    async fn aside<T: Send + 'static>(
+    /// Runs a handshake on a handshake thread. Dropping the future cancels it.
+    async fn offload<T: Send + 'static>(
         &self,
         handshake: impl Future<Output = io::Result<T>> + Send + 'static,
     ) -> io::Result<T> {
-        let threads: &Option<Shards> = match self.settings.is_between_members {
-            true => &MEMBERS,
-            false => &THREADS,
+        let threads: &Option<Shards> = match self.settings.is_peer {
+            true => &PEER_HANDSHAKE_THREAD,
+            false => &HANDSHAKE_THREADS,
         };
         let threads = threads.as_ref().map(Shards::handles).unwrap_or_default();
-        let turn = TURN.fetch_add(1, Ordering::Relaxed) % threads.len().max(1);
-        let thread = threads.get(turn).cloned().unwrap_or_else(Handle::current);
-        // A set ends its tasks when it is dropped.
+        let index = NEXT_THREAD.fetch_add(1, Ordering::Relaxed) % threads.len().max(1);
+        let thread = threads.get(index).cloned().unwrap_or_else(Handle::current);
+        // A `JoinSet` aborts its tasks on drop.
         let mut running = JoinSet::new();
         running.spawn_on(handshake, &thread);
         match running.join_next().await {
             Some(Ok(done)) => done,
-            _ => Err(io::Error::other("the handshake was given up")),
+            _ => Err(io::Error::other("the TLS handshake was cancelled")),
         }
     }
 
-    /// Does the handshake with a client. The caller sets a time limit.
-    pub async fn accept<S>(self: &Arc<Self>, stream: S) -> io::Result<Secured<S>>
+    /// Performs the server side of a handshake. The caller applies a timeout.
+    pub async fn accept<S>(self: &Arc<Self>, stream: S) -> io::Result<AcceptedTls<S>>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let tls = self.clone();
-        self.aside(async move {
+        self.offload(async move {
             let loaded = tls.current();
             let config = loaded.server.clone();
             let config =
-                config.ok_or_else(|| io::Error::other("there is no certificate to show"))?;
+                config.ok_or_else(|| io::Error::other("no server certificate is configured"))?;
             let stream = Box::new(TlsAcceptor::from(config).accept(stream).await?);
             let (_, session) = stream.get_ref();
             let is_http2 = matches!(session.alpn_protocol(), Some(b"h2"));
             let chain = session.peer_certificates().and_then(<[_]>::split_first);
-            let shown = chain.zip(loaded.clients.as_ref());
-            let shown = shown.map(|((own, issuers), clients)| clients.judge(own, issuers));
-            let named = shown
+            let client_certificate = chain.zip(loaded.clients.as_ref());
+            let client_certificate =
+                client_certificate.map(|((own, issuers), clients)| clients.inspect(own, issuers));
+            let named = client_certificate
                 .as_ref()
-                .filter(|shown| shown.is_trusted && tls.settings.names_users);
-            Ok(Secured {
+                .filter(|presented| presented.is_trusted && tls.settings.common_name_is_user);
+            Ok(AcceptedTls {
                 user: named
-                    .and_then(|shown| verify::common_name(&shown.certificate))
+                    .and_then(|presented| verify::common_name(&presented.certificate))
                     .map(Arc::from),
                 stream,
                 is_http2,
-                shown,
+                client_certificate,
             })
         })
         .await
     }
 
-    /// Does the handshake with a server that must be `host`. The caller sets a time limit.
+    /// Performs the client side of a handshake, and verifies that the server is `host`. The caller applies a timeout.
     pub async fn connect<S>(
         self: &Arc<Self>,
         host: &str,
@@ -252,12 +256,12 @@ impl Tls {
     {
         let tls = self.clone();
         let host = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        self.aside(async move {
+        self.offload(async move {
             let config = tls.current().client.clone();
             let connected = TlsConnector::from(config).connect(host, stream).await;
             connected.map_err(|error| match error.get_ref() {
-                Some(cause) if speaks_no_tls(cause) => {
-                    io::Error::other("the server does not speak TLS there; use http")
+                Some(cause) if is_plaintext_response(cause) => {
+                    io::Error::other("the server does not use TLS at this address; use http")
                 }
                 _ => error,
             })
@@ -266,7 +270,7 @@ impl Tls {
     }
 }
 
-fn speaks_no_tls(cause: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
+fn is_plaintext_response(cause: &(dyn std::error::Error + Send + Sync + 'static)) -> bool {
     matches!(
         cause.downcast_ref::<rustls::Error>(),
         Some(rustls::Error::InvalidMessage(

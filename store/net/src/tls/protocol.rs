@@ -1,4 +1,4 @@
-//! Which versions of TLS are spoken, and with which ciphers.
+//! TLS versions and cipher suites.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use rustls::crypto::{CryptoProvider, ring};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ALL_VERSIONS, SupportedCipherSuite, SupportedProtocolVersion};
 
-/// What both ends can agree on.
+/// The enabled TLS versions and cipher suites.
 #[derive(Clone, Debug)]
 pub struct Protocol {
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
@@ -22,25 +22,25 @@ impl Default for Protocol {
     }
 }
 
-/// Names that etcd knows and that nobody should use any more. They are never offered.
+/// Returns whether this is an insecure suite that etcd accepts. Such suites are never offered.
 fn is_weak(name: &str) -> bool {
     name.starts_with("TLS_RSA_WITH_")
         || (name.starts_with("TLS_ECDHE_") && (name.contains("_CBC_") || name.contains("_RC4_")))
 }
 
 impl Protocol {
-    /// Takes versions and cipher suites as etcd's flags name them; what is empty means all. Also returns the names of
-    /// weak suites, which are left out. As in etcd, the choice is for TLS 1.2: the suites of TLS 1.3 are always there.
+    /// Parses versions and cipher suites as etcd's flags name them; empty means all. Also returns the names of the weak
+    /// suites that were ignored. As in etcd, `suites` applies only to TLS 1.2: the TLS 1.3 suites are always enabled.
     pub fn new(
-        oldest: &str,
-        newest: &str,
+        min_version: &str,
+        max_version: &str,
         suites: &[String],
     ) -> Result<(Self, Vec<String>), String> {
         let mut chosen = Self::default();
-        if oldest == "TLS1.3" {
-            if newest == "TLS1.2" {
+        if min_version == "TLS1.3" {
+            if max_version == "TLS1.2" {
                 return Err(format!(
-                    "min version ({oldest}) is greater than max version ({newest})"
+                    "min version ({min_version}) is greater than max version ({max_version})"
                 ));
             }
             if !suites.is_empty() {
@@ -49,7 +49,7 @@ impl Protocol {
                 );
             }
             chosen.versions = vec![&TLS13];
-        } else if newest == "TLS1.2" {
+        } else if max_version == "TLS1.2" {
             chosen.versions = vec![&TLS12];
         }
         if suites.is_empty() {
@@ -59,12 +59,12 @@ impl Protocol {
         let mut weak = Vec::new();
         let mut wanted = Vec::new();
         for name in suites {
-            // Go's former names of two suites.
+            // Go's legacy names for two suites.
             let full = match name.strip_suffix("_POLY1305") {
                 Some(_) => format!("{name}_SHA256"),
                 None => name.clone(),
             };
-            // TLS 1.3 has names of its own in rustls.
+            // rustls uses different names for the TLS 1.3 suites.
             let own = full.replacen("TLS_AES_", "TLS13_AES_", 1);
             let own = own.replacen("TLS_CHACHA20_", "TLS13_CHACHA20_", 1);
             let mut known = provider
@@ -96,31 +96,35 @@ impl Protocol {
 mod tests {
     use super::*;
 
-    fn new(oldest: &str, newest: &str, suites: &[&str]) -> Result<(usize, Vec<String>), String> {
+    fn new(
+        min_version: &str,
+        max_version: &str,
+        suites: &[&str],
+    ) -> Result<(usize, Vec<String>), String> {
         let suites: Vec<_> = suites.iter().map(|&name| name.to_owned()).collect();
-        let (protocol, weak) = Protocol::new(oldest, newest, &suites)?;
+        let (protocol, weak) = Protocol::new(min_version, max_version, &suites)?;
         Ok((protocol.provider.cipher_suites.len(), weak))
     }
 
     #[test]
     fn cipher_suites_are_chosen_for_tls_1_2_and_weak_suites_are_left_out() {
         let good = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
-        let former = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305";
+        let legacy = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305";
         let weak = "TLS_RSA_WITH_AES_128_CBC_SHA";
         assert_eq!(new("TLS1.2", "", &[]), Ok((9, vec![])));
-        assert_eq!(new("", "", &[good, former]), Ok((5, vec![])));
+        assert_eq!(new("", "", &[good, legacy]), Ok((5, vec![])));
         assert_eq!(new("", "", &["TLS_AES_128_GCM_SHA256"]), Ok((3, vec![])));
         assert_eq!(
             new("TLS1.2", "TLS1.2", &[good, weak]),
             Ok((4, vec![weak.to_owned()]))
         );
-        let refusal = new("TLS1.2", "TLS1.2", &[weak]).unwrap_err();
-        assert!(refusal.ends_with(weak), "{refusal}");
+        let error = new("TLS1.2", "TLS1.2", &[weak]).unwrap_err();
+        assert!(error.ends_with(weak), "{error}");
     }
 
     #[test]
-    fn versions_and_cipher_suites_are_refused_with_the_error_text_of_etcd() {
-        for (oldest, newest, suites, text) in [
+    fn invalid_versions_and_cipher_suites_return_the_errors_of_etcd() {
+        for (min_version, max_version, suites, text) in [
             (
                 "TLS1.3",
                 "TLS1.2",
@@ -140,7 +144,7 @@ mod tests {
                 "unexpected TLS cipher suite \"TLS_NONSENSE\"",
             ),
         ] {
-            assert_eq!(new(oldest, newest, suites).unwrap_err(), text);
+            assert_eq!(new(min_version, max_version, suites).unwrap_err(), text);
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Which certificates are accepted: those that a trusted authority has signed, that are not revoked, and that have an
-//! allowed name.
+//! Certificate verification. A certificate must be signed by a trusted CA, not be revoked, and have an allowed name.
 
 use std::collections::BTreeSet;
 use std::iter;
@@ -19,69 +18,69 @@ use rustls::{
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use x509_parser::x509::X509Name;
 
-use super::Shown;
+use super::PresentedCertificate;
 
-/// Which names a certificate must have, beside being signed by a trusted authority.
+/// The names that a certificate must have, in addition to being signed by a trusted CA.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Allowed {
-    /// Any.
+pub enum AllowedNames {
+    /// Any name.
     #[default]
     All,
     /// One of these common names.
     CommonNames(Vec<String>),
-    /// One of these names or addresses of hosts.
+    /// One of these host names or IP addresses.
     Hosts(Vec<String>),
 }
 
-/// What is checked of every certificate, whoever shows it.
+/// Checks that apply to both client and server certificates.
 #[derive(Debug)]
 pub(super) struct Rules {
-    pub(super) allowed: Allowed,
-    /// Serial numbers. As in etcd, it does not matter who issued the list.
+    pub(super) allowed: AllowedNames,
+    /// Revoked serial numbers. As in etcd, the issuer of the list is ignored.
     pub(super) revoked: BTreeSet<Vec<u8>>,
 }
 
-/// Whom a certificate names.
+/// The subject of a certificate.
 #[derive(Clone, Debug, Default)]
-pub struct Holder {
-    /// The common name; empty if there is none. Of several names the last one counts, as in Go's library: etcd and
-    /// Kubernetes must see the same user.
+pub struct CertificateSubject {
+    /// The common name, or empty. If there are several, the last one is used, as in Go: etcd and Kubernetes must see
+    /// the same user.
     pub name: String,
-    /// Kubernetes takes these for groups.
+    /// The organizations, which Kubernetes treats as groups.
     pub organizations: Vec<String>,
-    /// The uid, in the attribute that Kubernetes has for it.
+    /// The UID, from the attribute that Kubernetes defines for it.
     pub uid: String,
-    /// When the certificate expires, in seconds since 1970.
+    /// The expiry of the certificate, as a Unix timestamp.
     pub expires: i64,
 }
 
-impl Holder {
-    /// Reads a certificate in DER.
-    pub fn of(certificate: &[u8]) -> Option<Self> {
+impl CertificateSubject {
+    /// Parses a DER certificate.
+    pub fn from_der(certificate: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         Some(Self {
             expires: certificate.validity().not_after.timestamp(),
-            ..Self::named(certificate.subject())?
+            ..Self::from_name(certificate.subject())?
         })
     }
 
-    /// Reads the subject of a certificate, or of a request for one. None if a name in it cannot be read.
-    pub fn named(subject: &X509Name<'_>) -> Option<Self> {
-        let mut holder = Self::default();
+    /// Parses the subject of a certificate or of a signing request. Returns `None` if an attribute cannot be decoded.
+    pub fn from_name(subject: &X509Name<'_>) -> Option<Self> {
+        let mut parsed = Self::default();
         for attribute in subject.iter_attributes() {
             let text = || attribute.as_str().ok().map(str::to_owned);
             match &*attribute.attr_type().to_id_string() {
-                "2.5.4.3" => holder.name = text()?,
-                "2.5.4.10" => holder.organizations.push(text()?),
-                "1.3.6.1.4.1.57683.2" => holder.uid = text()?,
+                "2.5.4.3" => parsed.name = text()?,
+                "2.5.4.10" => parsed.organizations.push(text()?),
+                "1.3.6.1.4.1.57683.2" => parsed.uid = text()?,
                 _ => {}
             }
         }
-        Some(holder)
+        Some(parsed)
     }
 }
 
-/// The common name of a certificate, if it has one.
+/// Returns the common name of a certificate, if it has one.
 pub(super) fn common_name(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let name = certificate.subject().iter_common_name().last()?;
@@ -89,8 +88,8 @@ pub(super) fn common_name(certificate: &[u8]) -> Option<String> {
     (!name.is_empty()).then(|| name.to_owned())
 }
 
-/// Whether a certificate, in DER, is for a host: a name or an IP address.
-pub fn is_for(certificate: &[u8], host: &str) -> bool {
+/// Returns whether a DER certificate is valid for `host`, a name or an IP address.
+pub fn matches_host(certificate: &[u8], host: &str) -> bool {
     let certificate = CertificateDer::from(certificate);
     let (Ok(certificate), Ok(host)) = (
         ParsedCertificate::try_from(&certificate),
@@ -101,14 +100,14 @@ pub fn is_for(certificate: &[u8], host: &str) -> bool {
     verify_server_name(&certificate, &host).is_ok()
 }
 
-impl Allowed {
-    fn has(&self, certificate: &[u8]) -> bool {
+impl AllowedNames {
+    fn allows(&self, certificate: &[u8]) -> bool {
         match self {
             Self::All => true,
             Self::CommonNames(names) => {
                 common_name(certificate).is_some_and(|name| names.contains(&name))
             }
-            Self::Hosts(hosts) => hosts.iter().any(|host| is_for(certificate, host)),
+            Self::Hosts(hosts) => hosts.iter().any(|host| matches_host(certificate, host)),
         }
     }
 }
@@ -116,11 +115,11 @@ impl Allowed {
 impl Rules {
     fn check(
         &self,
-        shown: &CertificateDer<'_>,
-        issuers: &[CertificateDer<'_>],
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
     ) -> Result<(), Error> {
         if !self.revoked.is_empty() {
-            for one in iter::once(shown).chain(issuers) {
+            for one in iter::once(end_entity).chain(intermediates) {
                 let (_, parsed) =
                     X509Certificate::from_der(one).map_err(|_| CertificateError::BadEncoding)?;
                 if self.revoked.contains(parsed.raw_serial()) {
@@ -128,8 +127,8 @@ impl Rules {
                 }
             }
         }
-        if !self.allowed.has(shown) {
-            // The text is etcd's.
+        if !self.allowed.allows(end_entity) {
+            // The message matches etcd's.
             let text = "client certificate authentication failed: its name is not allowed";
             let error: Box<dyn std::error::Error + Send + Sync> = text.into();
             return Err(CertificateError::Other(OtherError(error.into())).into());
@@ -138,38 +137,43 @@ impl Rules {
     }
 }
 
-/// Checks the certificates of clients.
+/// Verifies client certificates.
 #[derive(Debug)]
-pub(super) struct OfClients {
-    /// Checks who signed them, and when they are valid.
+pub(super) struct ClientVerifier {
+    /// Verifies the chain and the validity period.
     pub(super) signed: Arc<dyn ClientCertVerifier>,
-    /// The same for those of proxies.
+    /// The same for proxy certificates.
     pub(super) proxies: Option<Arc<dyn ClientCertVerifier>>,
-    /// The names of all these authorities. Some clients show only a certificate that comes from one of them.
+    /// The subjects of all these CAs. Some clients present only a certificate that one of them issued.
     pub(super) hints: Vec<DistinguishedName>,
-    /// Whether a client without a trusted certificate is refused.
-    pub(super) is_strict: bool,
+    /// Whether a client without a trusted certificate is rejected.
+    pub(super) is_required: bool,
     pub(super) rules: Arc<Rules>,
 }
 
-impl OfClients {
-    /// What is known of the certificate of a client whose handshake is over.
-    pub(super) fn judge(&self, own: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Shown {
+impl ClientVerifier {
+    /// Determines, after the handshake, which CAs trust the client's certificate.
+    pub(super) fn inspect(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> PresentedCertificate {
         let is_signed = |by: &Arc<dyn ClientCertVerifier>| {
-            by.verify_client_cert(own, issuers, UnixTime::now()).is_ok()
-                && self.rules.check(own, issuers).is_ok()
+            by.verify_client_cert(end_entity, intermediates, UnixTime::now())
+                .is_ok()
+                && self.rules.check(end_entity, intermediates).is_ok()
         };
-        Shown {
-            certificate: Bytes::copy_from_slice(own),
-            is_trusted: self.is_strict || is_signed(&self.signed),
-            is_of_proxy: self.proxies.as_ref().is_some_and(is_signed),
+        PresentedCertificate {
+            certificate: Bytes::copy_from_slice(end_entity),
+            is_trusted: self.is_required || is_signed(&self.signed),
+            is_proxy: self.proxies.as_ref().is_some_and(is_signed),
         }
     }
 }
 
-impl ClientCertVerifier for OfClients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.is_strict
+        self.is_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -178,15 +182,17 @@ impl ClientCertVerifier for OfClients {
 
     fn verify_client_cert(
         &self,
-        shown: &CertificateDer<'_>,
-        issuers: &[CertificateDer<'_>],
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        if !self.is_strict {
+        if !self.is_required {
             return Ok(ClientCertVerified::assertion());
         }
-        let verified = self.signed.verify_client_cert(shown, issuers, now)?;
-        self.rules.check(shown, issuers)?;
+        let verified = self
+            .signed
+            .verify_client_cert(end_entity, intermediates, now)?;
+        self.rules.check(end_entity, intermediates)?;
         Ok(verified)
     }
 
@@ -215,32 +221,32 @@ impl ClientCertVerifier for OfClients {
     }
 }
 
-/// Checks the certificates of servers.
+/// Verifies server certificates.
 #[derive(Debug)]
-pub(super) struct OfServers {
-    /// The trusted authorities. Without them, every server is trusted: the connection is only encrypted.
-    pub(super) authorities: Option<Arc<RootCertStore>>,
+pub(super) struct ServerVerifier {
+    /// The trusted CAs. If `None`, any server is accepted and the connection is only encrypted.
+    pub(super) roots: Option<Arc<RootCertStore>>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
     pub(super) rules: Arc<Rules>,
 }
 
-impl ServerCertVerifier for OfServers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
-        issuers: &[CertificateDer<'_>],
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         host: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(authorities) = &self.authorities else {
+        let Some(roots) = &self.roots else {
             return Ok(ServerCertVerified::assertion());
         };
-        let parsed = ParsedCertificate::try_from(shown)?;
+        let parsed = ParsedCertificate::try_from(end_entity)?;
         let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, authorities, issuers, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
         verify_server_name(&parsed, host)?;
-        self.rules.check(shown, issuers)?;
+        self.rules.check(end_entity, intermediates)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -273,7 +279,7 @@ mod tests {
 
     use super::*;
 
-    /// Its subject is `CN=first, CN=last`. `rcgen` makes no certificate with two names.
+    /// The subject is `CN=first, CN=last`. `rcgen` cannot generate a certificate with two common names.
     const TWO_NAMES: &str = "-----BEGIN CERTIFICATE-----\n\
 MIIBkzCCATmgAwIBAgIUS/JeCzXS0NJ4v2zWgnrIvf8lr9AwCgYIKoZIzj0EAwIw\n\
 HzEOMAwGA1UEAwwFZmlyc3QxDTALBgNVBAMMBGxhc3QwHhcNMjYxMjIxMDY1NzMw\n\

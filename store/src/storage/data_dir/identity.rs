@@ -1,4 +1,4 @@
-//! The file that says whose data a folder holds: read, checked, and replaced whole.
+//! The identity file, which records the member and cluster that a data directory belongs to.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -7,26 +7,26 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DataDirError, FIRST_FORMAT, FORMAT, Identity, sync_folder, system};
+use super::{DataDirError, FIRST_FORMAT, FORMAT, Identity, io_error, sync_dir};
 use crate::storage::disk_monitor;
 
-/// `identity.json`. Ids are in hexadecimal, as etcd prints them. A change of the format raises [`FORMAT`], so an
-/// unknown field can only be a damaged name.
+/// `identity.json`. IDs are hexadecimal, as etcd prints them. Any format change increments [`FORMAT`], so an unknown
+/// field can only be corruption.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Stored {
+pub(super) struct IdentityFile {
     pub(super) format: u32,
     pub(super) cluster_id: String,
     pub(super) member_id: String,
     pub(super) boot: u64,
     pub(super) wal_dir: PathBuf,
-    /// Whether there has been a log: if it is missing after that, it was lost.
+    /// Whether a WAL has been created. If it is missing afterwards, it was lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_log: bool,
-    /// The cluster id in the segments of the log, if a recovery has given the folder another one since.
+    /// The cluster ID in the WAL segments, if a recovery has since assigned a new one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_cluster_id: Option<String>,
-    /// Whether a recovery has begun and not ended: no node starts meanwhile.
+    /// Whether a recovery is in progress. No node can start until it finishes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_recovering: bool,
     /// The checksum of the other fields. Early versions wrote none.
@@ -34,8 +34,8 @@ pub(super) struct Stored {
     pub(super) checksum: Option<String>,
 }
 
-impl Stored {
-    /// The checksum of all other fields, as they are written.
+impl IdentityFile {
+    /// Computes the checksum of all other fields.
     pub(super) fn sum(&self) -> Result<String, serde_json::Error> {
         let fields = serde_json::to_vec(&(
             self.format,
@@ -44,7 +44,7 @@ impl Stored {
             self.boot,
             &self.wal_dir,
         ))?;
-        // A field that is not set adds nothing, so files from before it existed keep their sum.
+        // Unset fields contribute nothing, so files that predate them keep their checksum.
         let has_log = if self.has_log { "has_log" } else { "" };
         let recovering = if self.is_recovering {
             "is_recovering"
@@ -57,7 +57,8 @@ impl Stored {
         Ok(format!("{:08x}", crc32c::crc32c(&fields)))
     }
 
-    /// The format to write: the newer one only where older versions must not start, since they refuse it.
+    /// Returns the format to write. The newer one is used only when older versions must not start, since they reject
+    /// it.
     pub(super) fn format(log_cluster_id: Option<&String>) -> u32 {
         if log_cluster_id.is_some() {
             FORMAT
@@ -67,7 +68,7 @@ impl Stored {
     }
 }
 
-pub(super) fn read_identity(path: &Path) -> Result<Option<Stored>, DataDirError> {
+pub(super) fn read_identity(path: &Path) -> Result<Option<IdentityFile>, DataDirError> {
     #[derive(Deserialize)]
     struct Format {
         format: u64,
@@ -75,24 +76,24 @@ pub(super) fn read_identity(path: &Path) -> Result<Option<Stored>, DataDirError>
     let text = match fs::read(path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(system(path, error)),
+        Err(error) => return Err(io_error(path, error)),
     };
-    let damaged = |error: serde_json::Error| DataDirError::Damaged {
+    let corrupt = |error: serde_json::Error| DataDirError::Corrupt {
         path: path.to_owned(),
         reason: error.to_string(),
     };
-    // The format comes first: a newer one may have other fields.
-    let Format { format } = serde_json::from_slice(&text).map_err(damaged)?;
+    // Check the format first: a newer one may have different fields.
+    let Format { format } = serde_json::from_slice(&text).map_err(corrupt)?;
     if format > u64::from(FORMAT) {
         return Err(DataDirError::NewerFormat {
             path: path.to_owned(),
             found: format,
         });
     }
-    let stored: Stored = serde_json::from_slice(&text).map_err(damaged)?;
-    let sum = stored.sum().map_err(damaged)?;
+    let stored: IdentityFile = serde_json::from_slice(&text).map_err(corrupt)?;
+    let sum = stored.sum().map_err(corrupt)?;
     if stored.checksum.as_ref().is_some_and(|found| *found != sum) {
-        return Err(DataDirError::Damaged {
+        return Err(DataDirError::Corrupt {
             path: path.to_owned(),
             reason: "its checksum does not match".to_owned(),
         });
@@ -100,15 +101,18 @@ pub(super) fn read_identity(path: &Path) -> Result<Option<Stored>, DataDirError>
     Ok(Some(stored))
 }
 
-pub(super) fn identity_of(path: &Path, stored: &Stored) -> Result<Identity, DataDirError> {
+pub(super) fn parse_identity(path: &Path, stored: &IdentityFile) -> Result<Identity, DataDirError> {
     Ok(Identity {
         cluster_id: id(path, &stored.cluster_id)?,
         member_id: id(path, &stored.member_id)?,
     })
 }
 
-/// The cluster id in the segments of the log.
-pub(super) fn log_cluster_of(path: &Path, stored: &Stored) -> Result<u64, DataDirError> {
+/// Returns the cluster ID in the WAL segments.
+pub(super) fn parse_log_cluster_id(
+    path: &Path,
+    stored: &IdentityFile,
+) -> Result<u64, DataDirError> {
     let named = stored.log_cluster_id.as_ref();
     id(path, named.unwrap_or(&stored.cluster_id))
 }
@@ -116,17 +120,17 @@ pub(super) fn log_cluster_of(path: &Path, stored: &Stored) -> Result<u64, DataDi
 fn id(path: &Path, text: &str) -> Result<u64, DataDirError> {
     match u64::from_str_radix(text, 16) {
         Ok(id) if id != 0 => Ok(id),
-        _ => Err(DataDirError::Damaged {
+        _ => Err(DataDirError::Corrupt {
             path: path.to_owned(),
             reason: format!("{text:?} is not an id"),
         }),
     }
 }
 
-/// Adds the checksum, and replaces the file so that a crash leaves the old one or the new one.
-pub(super) fn write_identity(member: &Path, stored: &Stored) -> io::Result<()> {
+/// Adds the checksum and replaces the file atomically.
+pub(super) fn write_identity(member: &Path, stored: &IdentityFile) -> io::Result<()> {
     let temporary = member.join("identity.json.tmp");
-    let stored = Stored {
+    let stored = IdentityFile {
         checksum: Some(stored.sum()?),
         ..stored.clone()
     };
@@ -141,20 +145,20 @@ pub(super) fn write_identity(member: &Path, stored: &Stored) -> io::Result<()> {
     file.write_all(&text)?;
     file.sync_all()?;
     fs::rename(&temporary, member.join("identity.json"))?;
-    sync_folder(member)
+    sync_dir(member)
 }
 
-/// Like [`write_identity`], but gives up the ballast if the disk is full.
+/// Like [`write_identity`], but releases the ballast if the disk is full.
 pub(super) fn write_identity_on_full_disk(
     member: &Path,
-    stored: &Stored,
+    stored: &IdentityFile,
 ) -> Result<(), DataDirError> {
     let mut written = write_identity(member, stored);
     if let Err(error) = &written
         && disk_monitor::is_full(error)
-        && disk_monitor::give_up_ballast(member)
+        && disk_monitor::release_ballast(member)
     {
         written = write_identity(member, stored);
     }
-    written.map_err(|error| system(&member.join("identity.json"), error))
+    written.map_err(|error| io_error(&member.join("identity.json"), error))
 }

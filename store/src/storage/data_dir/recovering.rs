@@ -1,52 +1,52 @@
-//! A folder that gets a new cluster: it is locked, and no node starts on it between the first step and the last.
+//! Recovery of a data directory into a new cluster. No node can start on it while the recovery is in progress.
 
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::identity::{
-    Stored, identity_of, log_cluster_of, read_identity, write_identity_on_full_disk,
+    IdentityFile, parse_identity, parse_log_cluster_id, read_identity, write_identity_on_full_disk,
 };
 use super::{
-    DataDirError, FORMAT, Identity, QUARANTINED, existing_database, hold, holds_log, lock,
-    quarantined, refuse_foreign, remove_if_there, sync_folder, system,
+    DataDirError, FORMAT, Identity, QUARANTINED, contains_wal, existing_database, io_error, lock,
+    quarantined, reject_foreign, remove_if_exists, sync_dir, try_lock,
 };
 use crate::storage::peer_progress;
 
-/// The data folder of a stopped member, to be looked at and, if that is wanted, recovered.
+/// The data directory of a stopped member, opened for inspection or recovery.
 ///
-/// The segments of the log contain the id of the cluster that they were made for, and stay as they are: they can be 64
-/// MiB each, and several cannot be rewritten in one step. So the folder remembers that id beside its new one.
+/// WAL segments contain the ID of the cluster that they were created for. They are left unchanged, because each can be
+/// 64 MiB and several cannot be rewritten atomically. The directory therefore records that ID next to the new one.
 #[derive(Debug)]
-pub struct Recovering {
+pub struct RecoveryDir {
     data_dir: PathBuf,
     member: PathBuf,
-    stored: Stored,
+    stored: IdentityFile,
     identity: Identity,
     log_cluster_id: u64,
-    /// Held for its lock. Absent only where there is no file to lock, and nothing will be written.
+    /// Held for its lock. `None` only if there is no lock file and nothing will be written.
     _lock: Option<File>,
 }
 
-impl Recovering {
-    /// Opens the folder to look at it. Changes nothing.
-    pub fn look(data_dir: &Path) -> Result<Self, DataDirError> {
+impl RecoveryDir {
+    /// Opens the directory read-only.
+    pub fn inspect(data_dir: &Path) -> Result<Self, DataDirError> {
         let path = data_dir.join("member/lock");
         let lock = match File::open(&path) {
             Ok(mut file) => {
-                hold(&mut file, &path, data_dir)?;
+                try_lock(&mut file, &path, data_dir)?;
                 Some(file)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(system(&path, error)),
+            Err(error) => return Err(io_error(&path, error)),
         };
         Self::read(data_dir, lock)
     }
 
-    /// Opens the folder to recover it. Changes only the process that is named in the lock file.
+    /// Opens the directory for recovery. This changes only the PID in the lock file.
     pub fn open(data_dir: &Path) -> Result<Self, DataDirError> {
         let member = data_dir.join("member");
-        // Make nothing if there is no data folder.
+        // Create nothing if there is no data directory.
         if !member.is_dir() {
             return Err(DataDirError::Missing(data_dir.to_owned()));
         }
@@ -58,71 +58,71 @@ impl Recovering {
         let member = data_dir.join("member");
         let path = member.join("identity.json");
         let Some(stored) = read_identity(&path)? else {
-            refuse_foreign(&member)?;
+            reject_foreign(&member)?;
             return Err(DataDirError::Missing(data_dir.to_owned()));
         };
-        let folder = Self {
+        let dir = Self {
             data_dir: data_dir.to_owned(),
-            identity: identity_of(&path, &stored)?,
-            log_cluster_id: log_cluster_of(&path, &stored)?,
+            identity: parse_identity(&path, &stored)?,
+            log_cluster_id: parse_log_cluster_id(&path, &stored)?,
             member,
             stored,
             _lock: lock,
         };
-        if !holds_log(&folder.wal())? {
-            return Err(if folder.stored.has_log {
-                DataDirError::LogMissing(folder.wal())
+        if !contains_wal(&dir.wal())? {
+            return Err(if dir.stored.has_log {
+                DataDirError::WalMissing(dir.wal())
             } else {
-                // A first start that died before it had anything.
+                // The first start crashed before it wrote any data.
                 DataDirError::Missing(data_dir.to_owned())
             });
         }
-        Ok(folder)
+        Ok(dir)
     }
 
-    /// Whose data it is.
+    /// Returns the member and cluster IDs.
     pub fn identity(&self) -> Identity {
         self.identity
     }
 
-    /// The cluster id in the log.
+    /// Returns the cluster ID in the WAL.
     pub fn log_cluster_id(&self) -> u64 {
         self.log_cluster_id
     }
 
-    /// How often the folder was opened; a recovery that has begun is one such time.
+    /// Returns the boot counter. Beginning a recovery increments it.
     pub fn boot(&self) -> u64 {
         self.stored.boot
     }
 
-    /// Whether a recovery has begun and not ended.
+    /// Returns whether a recovery is in progress.
     pub fn has_begun(&self) -> bool {
         self.stored.is_recovering
     }
 
-    /// Why the member is quarantined, if it is.
+    /// Returns the reason why the member is quarantined, if it is.
     pub fn quarantined(&self) -> Result<Option<String>, DataDirError> {
         quarantined(&self.member)
     }
 
-    /// The raft log's folder.
+    /// Returns the WAL directory.
     pub fn wal(&self) -> PathBuf {
         self.member.join(&self.stored.wal_dir)
     }
 
-    /// Whether the log is kept elsewhere than in the data folder, and every start must be told where.
-    pub fn has_wal_elsewhere(&self) -> bool {
+    /// Returns whether the WAL is outside the data directory, so that every start needs `--wal-dir`.
+    pub fn has_external_wal(&self) -> bool {
         self.stored.wal_dir != Path::new("wal")
     }
 
-    /// The database's folder.
+    /// Returns the database directory.
     pub fn database(&self) -> Result<PathBuf, DataDirError> {
         existing_database(&self.data_dir)
     }
 
-    /// Gives the folder this cluster id, durably. No node starts on it before [`Recovering::finish`].
+    /// Durably assigns a new cluster ID. No node can start until [`RecoveryDir::finish`].
     pub fn begin(&mut self, cluster_id: u64) -> Result<(), DataDirError> {
-        let stored = Stored {
+        let stored = IdentityFile {
             format: FORMAT,
             cluster_id: format!("{cluster_id:x}"),
             log_cluster_id: Some(format!("{:x}", self.log_cluster_id)),
@@ -135,25 +135,25 @@ impl Recovering {
         Ok(())
     }
 
-    /// Forgets, durably, what the other members had, and that this member was quarantined.
+    /// Durably removes the peer progress and the quarantine marker.
     pub fn forget_peers(&self) -> Result<(), DataDirError> {
         for file in peer_progress::FILES {
-            remove_if_there(&self.member.join(file))?;
+            remove_if_exists(&self.member.join(file))?;
         }
-        remove_if_there(&self.member.join(QUARANTINED))?;
-        sync_folder(&self.member).map_err(|error| system(&self.member, error))
+        remove_if_exists(&self.member.join(QUARANTINED))?;
+        sync_dir(&self.member).map_err(|error| io_error(&self.member, error))
     }
 
-    /// Lets nodes start on the folder again.
+    /// Completes the recovery, so that nodes can start again.
     pub fn finish(&mut self) -> Result<(), DataDirError> {
-        let stored = Stored {
+        let stored = IdentityFile {
             is_recovering: false,
             ..self.stored.clone()
         };
         self.write(stored)
     }
 
-    fn write(&mut self, stored: Stored) -> Result<(), DataDirError> {
+    fn write(&mut self, stored: IdentityFile) -> Result<(), DataDirError> {
         write_identity_on_full_disk(&self.member, &stored)?;
         self.stored = stored;
         Ok(())

@@ -1,29 +1,29 @@
-//! A folder that a snapshot is restored into: no node starts on it before it is whole.
+//! The target directory of a snapshot restore. No node can start on it until the restore is complete.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use super::identity::{Stored, write_identity};
+use super::identity::{IdentityFile, write_identity};
 use super::{
-    DataDirError, FIRST_FORMAT, Identity, RESTORING, lock, make_folder, remove_if_there,
-    sync_folder, sync_parent, system,
+    DataDirError, FIRST_FORMAT, Identity, RESTORING, create_private_dir, io_error, lock,
+    remove_if_exists, sync_dir, sync_parent,
 };
 
-/// A data folder that is being filled from a snapshot. Until [`Restoring::finish`] no node starts on it, and another
-/// restore begins anew.
+/// A data directory that is being restored from a snapshot. Until [`RestoreDir::finish`], no node can start on it, and
+/// another restore starts over.
 #[derive(Debug)]
-pub struct Restoring {
+pub struct RestoreDir {
     data_dir: PathBuf,
     member: PathBuf,
-    asked_wal: PathBuf,
+    wal_dir: PathBuf,
     identity: Identity,
     /// Held for its lock.
     _lock: File,
 }
 
-impl Restoring {
-    /// Makes the folder, or empties what an earlier restore left unfinished. Refuses anything else.
+impl RestoreDir {
+    /// Creates the directory, or clears an incomplete restore. Any other content is an error.
     pub fn begin(
         data_dir: &Path,
         wal_dir: Option<&Path>,
@@ -32,88 +32,88 @@ impl Restoring {
         let member = data_dir.join("member");
         let marker = member.join(RESTORING);
         let is_unfinished = marker.exists() && !member.join("identity.json").exists();
-        // If there is only a lock, a restore died before it wrote its marker.
+        // If there is only a lock file, a restore crashed before it wrote its marker.
         if !is_unfinished
-            && !holds_only(data_dir, "member", |_| {
-                holds_only(&member, "lock", |_| true)
+            && !contains_only(data_dir, "member", |_| {
+                contains_only(&member, "lock", |_| true)
             })
         {
-            refuse_content(data_dir)?;
+            require_empty(data_dir)?;
         }
-        let asked_wal = wal_dir.map_or_else(|| PathBuf::from("wal"), Path::to_owned);
-        let wal = member.join(&asked_wal);
-        make_folder(data_dir)?;
-        make_folder(&member)?;
+        let wal_path = wal_dir.map_or_else(|| PathBuf::from("wal"), Path::to_owned);
+        let wal = member.join(&wal_path);
+        create_private_dir(data_dir)?;
+        create_private_dir(&member)?;
         let lock = lock(&member.join("lock"), data_dir)?;
         if is_unfinished {
-            let known = fs::read_to_string(&marker).map_err(|error| system(&marker, error))?;
-            // A log elsewhere is emptied only if the unfinished restore made it.
+            let known = fs::read_to_string(&marker).map_err(|error| io_error(&marker, error))?;
+            // An external WAL directory is cleared only if the incomplete restore created it.
             if wal_dir.is_some() && Path::new(&known) != wal {
-                refuse_content(&wal)?;
+                require_empty(&wal)?;
             }
-            for folder in [&member.join("db"), &wal] {
-                empty(folder).map_err(|error| system(folder, error))?;
+            for dir in [&member.join("db"), &wal] {
+                empty(dir).map_err(|error| io_error(dir, error))?;
             }
         } else if wal_dir.is_some() {
-            refuse_content(&wal)?;
+            require_empty(&wal)?;
         }
         let text = wal.as_os_str().as_encoded_bytes();
         let written = File::create(&marker).and_then(|mut file| {
             file.write_all(text)?;
             file.sync_all()
         });
-        written.map_err(|error| system(&marker, error))?;
-        sync_folder(&member).map_err(|error| system(&member, error))?;
-        make_folder(&wal)?;
-        make_folder(&member.join("db"))?;
+        written.map_err(|error| io_error(&marker, error))?;
+        sync_dir(&member).map_err(|error| io_error(&member, error))?;
+        create_private_dir(&wal)?;
+        create_private_dir(&member.join("db"))?;
         Ok(Self {
             data_dir: data_dir.to_owned(),
             member,
-            asked_wal,
+            wal_dir: wal_path,
             identity,
             _lock: lock,
         })
     }
 
-    /// The raft log's folder, empty.
+    /// Returns the WAL directory, which is initially empty.
     pub fn wal(&self) -> PathBuf {
-        self.member.join(&self.asked_wal)
+        self.member.join(&self.wal_dir)
     }
 
-    /// The database's folder, empty.
+    /// Returns the database directory, which is initially empty.
     pub fn database(&self) -> PathBuf {
         self.member.join("db")
     }
 
-    /// Lets nodes start on the folder. Log and database must be complete and durable.
+    /// Completes the restore, so that nodes can start. The WAL and the database must be complete and durable.
     pub fn finish(self) -> Result<(), DataDirError> {
-        super::starts::begin_restored(&self.member)?;
-        for folder in [&self.wal(), &self.database(), &self.member, &self.data_dir] {
-            sync_folder(folder).map_err(|error| system(folder, error))?;
+        super::boot_ids::init_restored(&self.member)?;
+        for dir in [&self.wal(), &self.database(), &self.member, &self.data_dir] {
+            sync_dir(dir).map_err(|error| io_error(dir, error))?;
         }
         sync_parent(&self.data_dir)?;
         sync_parent(&self.wal())?;
-        let stored = Stored {
+        let stored = IdentityFile {
             format: FIRST_FORMAT,
             cluster_id: format!("{:x}", self.identity.cluster_id),
             member_id: format!("{:x}", self.identity.member_id),
             boot: 0,
-            wal_dir: self.asked_wal,
+            wal_dir: self.wal_dir,
             has_log: true,
             log_cluster_id: None,
             is_recovering: false,
             checksum: None,
         };
         let path = self.member.join("identity.json");
-        write_identity(&self.member, &stored).map_err(|error| system(&path, error))?;
-        remove_if_there(&self.member.join(RESTORING))?;
-        sync_folder(&self.member).map_err(|error| system(&self.member, error))
+        write_identity(&self.member, &stored).map_err(|error| io_error(&path, error))?;
+        remove_if_exists(&self.member.join(RESTORING))?;
+        sync_dir(&self.member).map_err(|error| io_error(&self.member, error))
     }
 }
 
-/// Removes all that is in a folder, if it is there. The folder stays: it may be a mount point.
-fn empty(folder: &Path) -> io::Result<()> {
-    let entries = match fs::read_dir(folder) {
+/// Removes the contents of a directory, if it exists. The directory itself stays, because it may be a mount point.
+fn empty(dir: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
@@ -128,8 +128,8 @@ fn empty(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Refuses a folder that is there and not empty.
-fn refuse_content(path: &Path) -> Result<(), DataDirError> {
+/// Fails if `path` exists and is not an empty directory.
+fn require_empty(path: &Path) -> Result<(), DataDirError> {
     match fs::read_dir(path) {
         Ok(mut entries) => match entries.next() {
             None => Ok(()),
@@ -139,13 +139,13 @@ fn refuse_content(path: &Path) -> Result<(), DataDirError> {
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
             Err(DataDirError::NotEmpty(path.to_owned()))
         }
-        Err(error) => Err(system(path, error)),
+        Err(error) => Err(io_error(path, error)),
     }
 }
 
-/// Whether a folder holds a single entry, which has that name and is accepted.
-fn holds_only(folder: &Path, name: &str, accepts: impl FnOnce(&Path) -> bool) -> bool {
-    let Ok(mut entries) = fs::read_dir(folder) else {
+/// Returns whether the only entry of a directory has this name and satisfies `accepts`.
+fn contains_only(dir: &Path, name: &str, accepts: impl FnOnce(&Path) -> bool) -> bool {
+    let Ok(mut entries) = fs::read_dir(dir) else {
         return false;
     };
     let first = entries.next().and_then(Result::ok);

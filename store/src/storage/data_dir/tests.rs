@@ -1,4 +1,4 @@
-//! What is refused, what is kept, and what a crash leaves.
+//! Tests of validation, persistence and crash recovery of the data directory.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use super::*;
@@ -17,9 +17,9 @@ fn set_mode(path: &Path, mode: u32) {
 }
 
 #[test]
-fn a_new_folder_is_private_and_keeps_its_identity() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a/default.etcd");
+fn a_new_directory_is_private_and_keeps_its_identity() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("a/default.etcd");
 
     let first = open(&path).unwrap();
     assert!(first.is_new() && first.boot() == 1 && first.warning().is_none());
@@ -31,7 +31,7 @@ fn a_new_folder_is_private_and_keeps_its_identity() {
     drop(first);
 
     let second = DataDir::open(&path, None, None, || -> Result<_, DataDirError> {
-        panic!("it is there")
+        panic!("the directory exists")
     })
     .unwrap();
     assert!(!second.is_new());
@@ -39,9 +39,9 @@ fn a_new_folder_is_private_and_keeps_its_identity() {
 }
 
 #[test]
-fn the_error_for_a_folder_in_use_names_the_process() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("data");
+fn the_error_for_a_locked_directory_names_the_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data");
     let held = open(&path).unwrap();
     let error = open(&path).unwrap_err().to_string();
     assert!(
@@ -49,22 +49,22 @@ fn the_error_for_a_folder_in_use_names_the_process() {
         "{error}"
     );
     assert_eq!(
-        holder(&path),
+        lock_holder(&path),
         Some(format!("process {}", std::process::id()))
     );
     drop(held);
-    assert_eq!(holder(&path), None);
+    assert_eq!(lock_holder(&path), None);
     assert_eq!(
         open(&path).unwrap().boot(),
         2,
-        "the refused start does not count"
+        "the failed start does not count"
     );
 }
 
 #[test]
-fn folders_writable_by_others_are_refused_and_readable_ones_cause_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("data");
+fn directories_writable_by_others_are_rejected_and_readable_ones_cause_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data");
     fs::create_dir(&path).unwrap();
     for (mode, shown) in [(0o775, "mode 0775"), (0o777, "mode 0777")] {
         set_mode(&path, mode);
@@ -83,26 +83,26 @@ fn folders_writable_by_others_are_refused_and_readable_ones_cause_a_warning() {
 }
 
 #[test]
-fn a_newer_format_is_refused_even_with_unknown_content() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(open(folder.path()).unwrap());
+fn a_newer_format_is_rejected_even_with_unknown_content() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path()).unwrap());
     fs::write(
-        folder.path().join("member/identity.json"),
+        dir.path().join("member/identity.json"),
         r#"{"format": 7, "new": []}"#,
     )
     .unwrap();
-    let error = open(folder.path()).unwrap_err().to_string();
+    let error = open(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("newer Holdfast (format 7, this one knows 2)"),
+        error.contains("newer Holdfast (format 7, this version supports 2)"),
         "{error}"
     );
 }
 
 #[test]
-fn a_damaged_or_lost_identity_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(open(folder.path()).unwrap());
-    let path = folder.path().join("member/identity.json");
+fn a_corrupt_or_missing_identity_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path()).unwrap());
+    let path = dir.path().join("member/identity.json");
     for text in [
         "",
         "{",
@@ -110,70 +110,70 @@ fn a_damaged_or_lost_identity_is_refused() {
     ] {
         fs::write(&path, text).unwrap();
         assert!(
-            matches!(open(folder.path()), Err(DataDirError::Damaged { .. })),
+            matches!(open(dir.path()), Err(DataDirError::Corrupt { .. })),
             "{text:?}"
         );
     }
     fs::remove_file(&path).unwrap();
-    drop(open(folder.path()).expect("nothing was kept yet"));
+    drop(open(dir.path()).expect("no data was written yet"));
     fs::remove_file(&path).unwrap();
-    fs::write(folder.path().join("member/wal/0001.wal"), "x").unwrap();
-    let error = open(folder.path()).unwrap_err().to_string();
+    fs::write(dir.path().join("member/wal/0001.wal"), "x").unwrap();
+    let error = open(dir.path()).unwrap_err().to_string();
     assert!(error.contains("wal/ beside it has data"), "{error}");
 }
 
 #[test]
-fn a_folder_opens_the_database_that_was_made_current() {
-    let folder = tempfile::tempdir().unwrap();
-    let opened = open(folder.path()).unwrap();
-    let member = folder.path().join("member");
+fn the_current_database_is_opened() {
+    let dir = tempfile::tempdir().unwrap();
+    let opened = open(dir.path()).unwrap();
+    let member = dir.path().join("member");
     assert_eq!(opened.database(), member.join("db"));
-    let other = opened.place().next_path();
+    let other = opened.db_dirs().next_path();
     fs::create_dir(&other).unwrap();
     fs::write(other.join("CURRENT"), "").unwrap();
-    opened.place().switch(&other).unwrap();
+    opened.db_dirs().switch(&other).unwrap();
     drop(opened);
-    assert_eq!(existing_database(folder.path()).unwrap(), other);
-    assert_eq!(open(folder.path()).unwrap().database(), other);
+    assert_eq!(existing_database(dir.path()).unwrap(), other);
+    assert_eq!(open(dir.path()).unwrap().database(), other);
     assert!(!member.join("db").exists());
 
-    // Without the file that names it, the database is neither removed nor replaced by a new one.
+    // Without `db.current`, the database is neither removed nor replaced by a new one.
     fs::remove_file(member.join("db.current")).unwrap();
-    let error = open(folder.path()).unwrap_err().to_string();
+    let error = open(dir.path()).unwrap_err().to_string();
     assert!(error.contains("db.current is missing"), "{error}");
     fs::write(member.join("db.current"), "db-1").unwrap();
     fs::remove_file(member.join("identity.json")).unwrap();
-    let error = open(folder.path()).unwrap_err().to_string();
+    let error = open(dir.path()).unwrap_err().to_string();
     assert!(error.contains("db-1/ beside it has data"), "{error}");
     assert!(other.join("CURRENT").exists());
 }
 
 #[test]
-fn etcd_folders_and_plain_files_are_refused_and_not_changed() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::create_dir_all(folder.path().join("member/snap")).unwrap();
-    let error = open(folder.path()).unwrap_err().to_string();
-    assert!(error.contains("data folder of an etcd"), "{error}");
-    assert!(!folder.path().join("member/lock").exists());
+fn etcd_directories_and_plain_files_are_rejected_and_not_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir_all(dir.path().join("member/snap")).unwrap();
+    let error = open(dir.path()).unwrap_err().to_string();
+    assert!(error.contains("is an etcd data directory"), "{error}");
+    assert!(!dir.path().join("member/lock").exists());
 
-    let file = folder.path().join("file");
+    let file = dir.path().join("file");
     fs::write(&file, "x").unwrap();
     assert!(open(&file).is_err());
 }
 
 #[test]
-fn a_refused_bootstrap_leaves_no_folder_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("data");
-    let refuse = || Err(DataDirError::Missing(PathBuf::new()));
-    assert!(DataDir::open(&path, None, None, refuse).is_err());
+fn a_failed_bootstrap_leaves_no_directory_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data");
+    let fail = || Err(DataDirError::Missing(PathBuf::new()));
+    assert!(DataDir::open(&path, None, None, fail).is_err());
     assert!(!path.exists());
 }
 
 #[test]
-fn a_folder_remembers_where_its_log_is() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, wal) = (folder.path().join("data"), folder.path().join("wal"));
+fn the_wal_location_is_persisted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, wal) = (dir.path().join("data"), dir.path().join("wal"));
     let open = |wal_dir| DataDir::open(&data, wal_dir, None, || Ok::<_, DataDirError>(IDENTITY));
     assert_eq!(open(Some(&wal)).unwrap().wal(), wal);
     assert_eq!(existing_wal(&data, None).unwrap(), wal);
@@ -185,39 +185,39 @@ fn a_folder_remembers_where_its_log_is() {
 }
 
 #[test]
-fn a_repeated_restore_empties_the_folders_but_does_not_replace_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, wal) = (folder.path().join("data"), folder.path().join("wal"));
+fn a_repeated_restore_empties_the_directories_but_does_not_replace_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, wal) = (dir.path().join("data"), dir.path().join("wal"));
     fs::create_dir(&wal).unwrap();
-    // A folder that was removed and made again would have another mode.
+    // A directory that was removed and recreated would have a different mode.
     set_mode(&wal, 0o750);
     for _ in 0..2 {
-        let restoring = Restoring::begin(&data, Some(&wal), IDENTITY).unwrap();
+        let restoring = RestoreDir::begin(&data, Some(&wal), IDENTITY).unwrap();
         assert_eq!(restoring.wal(), wal);
-        for folder in [restoring.wal(), restoring.database()] {
-            assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
-            fs::create_dir_all(folder.join("a/b")).unwrap();
-            fs::write(folder.join("half"), "x").unwrap();
+        for dir in [restoring.wal(), restoring.database()] {
+            assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+            fs::create_dir_all(dir.join("a/b")).unwrap();
+            fs::write(dir.join("half"), "x").unwrap();
         }
-        // It is killed here.
+        // The restore is killed here.
     }
     let mode = fs::metadata(&wal).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o750);
 }
 
 #[test]
-fn a_missing_data_folder_is_reported() {
-    let folder = tempfile::tempdir().unwrap();
-    let error = existing_wal(&folder.path().join("no"), None)
+fn a_missing_data_directory_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let error = existing_wal(&dir.path().join("no"), None)
         .unwrap_err()
         .to_string();
-    assert!(error.starts_with("no data folder at "), "{error}");
+    assert!(error.starts_with("no data directory at "), "{error}");
 }
 
 #[test]
-fn a_log_that_is_older_than_its_folder_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let (data, wal) = (folder.path().join("data"), folder.path().join("wal"));
+fn a_stale_wal_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, wal) = (dir.path().join("data"), dir.path().join("wal"));
     let open = || DataDir::open(&data, Some(&wal), None, || Ok::<_, DataDirError>(IDENTITY));
     drop(open().unwrap());
     let of_first = fs::read(wal.join("start")).unwrap();
@@ -225,11 +225,11 @@ fn a_log_that_is_older_than_its_folder_is_refused() {
     let of_second = fs::read(wal.join("start")).unwrap();
     fs::write(wal.join("start"), of_first).unwrap();
     let error = open().unwrap_err();
-    assert!(matches!(error, DataDirError::OlderLog(_)), "{error}");
+    assert!(matches!(error, DataDirError::StaleWal(_)), "{error}");
     fs::write(wal.join("start"), of_second).unwrap();
-    let starts = fs::read(data.join("member/starts")).unwrap();
+    let boot_ids = fs::read(data.join("member/starts")).unwrap();
     drop(open().unwrap());
-    // A crash came between the two files: the log has a start that the folder does not know.
-    fs::write(data.join("member/starts"), starts).unwrap();
-    assert_eq!(open().unwrap().starts().all.len(), 3);
+    // A crash between the two writes: the WAL has a boot ID that the data directory lacks.
+    fs::write(data.join("member/starts"), boot_ids).unwrap();
+    assert_eq!(open().unwrap().boot_ids().all.len(), 3);
 }

@@ -1,9 +1,9 @@
-//! The hub's state, and what live watchers are told. One thread owns it, and passes the current time.
+//! The hub's state, and delivery to synced watchers. A single thread owns it and passes in the current time.
 //!
-//! `requests` has what streams ask for, `behind` the watchers that are not live.
+//! `requests` handles stream requests, and `unsynced` the watchers that are catching up.
 
-mod behind;
 mod requests;
+mod unsynced;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -26,13 +26,13 @@ use crate::runtime::Queue;
 
 /// All streams and watchers.
 ///
-/// - A live watcher has been told, or has staged for it, everything up to `revision`.
-/// - A watcher in `behind` has a cursor below `revision`; one in `waiting` starts above `revision + 1`.
+/// - A synced watcher has all events up to `revision` queued or staged.
+/// - A watcher in `unsynced` has a cursor below `revision`; one in `waiting` starts above `revision + 1`.
 /// - The ring, if it holds anything, ends at `revision`.
 pub(super) struct Core {
     shared: Arc<Shared>,
     jobs: Arc<Queue<Job>>,
-    /// The last revision that was handed out.
+    /// The last revision that was delivered.
     revision: i64,
     ring: Ring,
     groups: Groups,
@@ -40,24 +40,24 @@ pub(super) struct Core {
     by_serial: HashMap<u64, usize>,
     watchers: HashMap<u64, Watcher>,
     next_key: u64,
-    live: usize,
-    /// Watchers in the state `Behind`, by cursor.
-    behind: BTreeSet<(i64, u64)>,
-    /// Watchers in the state `Waiting`, by start.
+    synced: usize,
+    /// Watchers in the state `Unsynced`, by cursor.
+    unsynced: BTreeSet<(i64, u64)>,
+    /// Watchers in the state `Waiting`, by start revision.
     waiting: BTreeSet<(i64, u64)>,
-    /// What the watchers take.
+    /// The memory used by watchers.
     watcher_bytes: usize,
-    /// Whether a read of history is under way. Watchers that fall behind meanwhile share the next one.
+    /// Whether a history scan is in progress. Watchers that become unsynced meanwhile share the next one.
     is_scanning: bool,
-    /// Whether the next read begins at the nearest watcher, not at the one that is furthest behind.
+    /// Whether the next scan starts at the newest cursor instead of the oldest.
     is_nearest_next: bool,
-    /// When streams are due to tell their progress.
+    /// When each stream's next progress notification is due.
     ticks: BTreeSet<(Duration, usize)>,
-    /// Streams that asked for progress, with the store's revision then: the hub answers when it gets there.
+    /// Pending progress requests, each with the store revision that the hub must reach before responding.
     progress_due: Vec<(i64, u64)>,
     dirty: Vec<usize>,
     shards: Vec<Shard>,
-    /// Groups with events in the batch at hand.
+    /// Groups with events in the current batch.
     touched: Vec<usize>,
 }
 
@@ -67,7 +67,7 @@ struct Shard {
     batch: Vec<Waker>,
 }
 
-/// How much of some responses a stream took.
+/// How many of the responses a stream accepted.
 enum Reached {
     All,
     /// Everything up to this revision.
@@ -86,8 +86,8 @@ impl Core {
             by_serial: HashMap::new(),
             watchers: HashMap::new(),
             next_key: 0,
-            live: 0,
-            behind: BTreeSet::new(),
+            synced: 0,
+            unsynced: BTreeSet::new(),
             waiting: BTreeSet::new(),
             watcher_bytes: 0,
             is_scanning: false,
@@ -100,9 +100,9 @@ impl Core {
         }
     }
 
-    /// Moves everything forward once. Returns whether there may be more to do at once.
+    /// Runs one step. Returns whether there may be more work immediately.
     ///
-    /// `jumped` is the revision to which the store jumped without change sets, 0 if it did not. `sets` follow it.
+    /// `jumped` is the revision to which the store advanced without change sets, or 0. `sets` follow it.
     pub(super) fn step(
         &mut self,
         sets: Vec<Arc<ChangeSet>>,
@@ -118,36 +118,38 @@ impl Core {
             self.command(command, now)?;
         }
         let has_worked = self.catch_up()?;
-        self.answer_progress();
+        self.respond_to_progress_requests();
         self.tick(now);
         self.flush();
-        self.shared.told.store(self.revision, Ordering::SeqCst);
-        self.count();
+        self.shared
+            .delivered_revision
+            .store(self.revision, Ordering::SeqCst);
+        self.update_stats();
         Ok(has_worked)
     }
 
-    /// When there is work even without input.
+    /// Returns when the next progress notification is due.
     pub(super) fn next_tick(&self) -> Option<Duration> {
         self.ticks.first().map(|(due, _)| *due)
     }
 
-    /// Whether a step without input would do anything.
+    /// Returns whether a step without input would do anything.
     pub(super) fn has_work(&self, now: Duration) -> bool {
         let first = self.ring.first().unwrap_or(self.revision + 1);
-        let in_ring = self.behind.range((first - 1, 0)..).next().is_some();
+        let in_ring = self.unsynced.range((first - 1, 0)..).next().is_some();
         let in_history = !self.is_scanning
             && self
-                .behind
+                .unsynced
                 .first()
                 .is_some_and(|(cursor, _)| cursor + 1 < first);
         in_ring || in_history || self.next_tick().is_some_and(|due| due <= now)
     }
 
-    /// Ends every stream, also those whose opening is among the commands left.
-    pub(super) fn end(&mut self, left: Vec<Command>, end: End) {
+    /// Ends every stream, including those whose `Open` command is still pending.
+    pub(super) fn end(&mut self, pending: Vec<Command>, end: End) {
         self.flush();
         let mut wakers: Vec<Waker> = Vec::new();
-        for command in left {
+        for command in pending {
             if let Command::Open { outbox, .. } = command {
                 wakers.extend(outbox.end(end));
             }
@@ -173,7 +175,7 @@ impl Core {
         }
         let after = first - 1;
         if !self.groups.is_empty() {
-            self.tell_live(&sets, after, last)?;
+            self.notify_synced(&sets, after, last)?;
         }
         for set in sets {
             self.ring.push(set, self.slow() > 0);
@@ -182,45 +184,45 @@ impl Core {
         Ok(())
     }
 
-    /// Jumps to a revision without the change sets up to it: the store was replaced by a later one. The changes in
-    /// between are read from its history. The ring begins again, because it must not have gaps.
+    /// Skips to a revision without its change sets, for example after a snapshot was installed. The skipped changes are
+    /// read from history. The ring is cleared, because it must not have gaps.
     fn jump(&mut self, to: i64) {
-        self.all_fall_behind();
+        self.mark_all_unsynced();
         self.ring.clear();
         self.reach(to);
     }
 
-    /// The hub has reached a revision. Watchers that wait for it begin.
+    /// Advances the hub to `revision`, and starts the watchers that were waiting for it.
     fn reach(&mut self, revision: i64) {
         self.revision = revision;
         while let Some(&(start, key)) = self.waiting.first()
             && start <= revision + 1
         {
-            self.set_state(key, State::Behind(start - 1));
+            self.set_state(key, State::Unsynced(start - 1));
         }
     }
 
-    /// Hands the changes in `(after, up_to]` to the live watchers that want them.
-    fn tell_live(
+    /// Delivers the changes in `(after, up_to]` to the matching synced watchers.
+    fn notify_synced(
         &mut self,
         sets: &[Arc<ChangeSet>],
         after: i64,
         up_to: i64,
     ) -> Result<(), StoreError> {
-        let mut batch = Batch::new(sets, &self.shared.room);
+        let mut batch = Batch::new(sets, &self.shared.budget);
         let mut touched = std::mem::take(&mut self.touched);
         self.groups.find(&batch, &mut touched);
         let term = self.term();
-        let mut fallen = Vec::new();
+        let mut demoted = Vec::new();
         for number in touched.drain(..) {
             let hits = self.groups.take_hits(number);
             let group = self.groups.get(number);
             if batch.must_read(&hits, &group.interest) {
-                // Do not read here, where all watchers wait. These watchers catch up instead.
+                // Reading here would block all watchers, so these become unsynced instead.
                 let members = group.members.iter();
-                fallen.extend(members.map(|member| {
+                demoted.extend(members.map(|member| {
                     let interest = group.interest.clone();
-                    (interest, member.stream, State::Behind(after))
+                    (interest, member.stream, State::Unsynced(after))
                 }));
                 self.groups.reuse(number, hits);
                 continue;
@@ -244,8 +246,8 @@ impl Core {
                     if let Reached::Only(cursor) =
                         stage(stream, ids, &responses, after, up_to, term)
                     {
-                        let state = State::Stuck(cursor);
-                        fallen.push((group.interest.clone(), member.stream, state));
+                        let state = State::Blocked(cursor);
+                        demoted.push((group.interest.clone(), member.stream, state));
                     }
                 }
                 let receivers: usize = group
@@ -258,9 +260,9 @@ impl Core {
             self.groups.reuse(number, hits);
         }
         self.touched = touched;
-        for (interest, place, state) in fallen {
-            let watch_ids = self.groups.leave_all(&interest, place);
-            let stream = &mut self.streams[place];
+        for (interest, slot, state) in demoted {
+            let watch_ids = self.groups.leave_all(&interest, slot);
+            let stream = &mut self.streams[slot];
             stream.set_incomplete();
             for watch_id in watch_ids.iter() {
                 let Some(&key) = stream.watchers.get(watch_id) else {
@@ -269,30 +271,30 @@ impl Core {
                 if let Some(watcher) = self.watchers.get_mut(&key) {
                     watcher.state = state;
                     match state {
-                        State::Behind(cursor) => drop(self.behind.insert((cursor, key))),
-                        _ => stream.stuck.push(key),
+                        State::Unsynced(cursor) => drop(self.unsynced.insert((cursor, key))),
+                        _ => stream.blocked.push(key),
                     }
-                    self.live -= 1;
+                    self.synced -= 1;
                 }
             }
         }
         Ok(())
     }
 
-    /// Whether the watcher was told everything up to the hub's revision, and has begun.
-    fn has_all(&self, watcher: &Watcher) -> bool {
-        watcher.state == State::Live && watcher.not_before <= self.revision
+    /// Returns whether the watcher has started and has all events up to the hub's revision.
+    fn is_up_to_date(&self, watcher: &Watcher) -> bool {
+        watcher.state == State::Synced && watcher.not_before <= self.revision
     }
 
-    /// Tells the revision to idle watchers that want it. Each stream has its own time for that.
+    /// Sends progress notifications to idle watchers that requested them. Each stream has its own timer.
     fn tick(&mut self, now: Duration) {
-        while let Some(&(due, place)) = self.ticks.first()
+        while let Some(&(due, slot)) = self.ticks.first()
             && due <= now
         {
-            self.ticks.remove(&(due, place));
-            let mut told = Vec::new();
+            self.ticks.remove(&(due, slot));
+            let mut idle = Vec::new();
             let mut is_wanted = false;
-            for (watch_id, key) in &self.streams[place].watchers {
+            for (watch_id, key) in &self.streams[slot].watchers {
                 let Some(watcher) = self
                     .watchers
                     .get(key)
@@ -304,41 +306,41 @@ impl Core {
                 let was_sent = watcher.was_sent
                     || self
                         .groups
-                        .member(&watcher.interest, place)
+                        .member(&watcher.interest, slot)
                         .is_some_and(|member| member.was_sent);
-                if !was_sent && self.has_all(watcher) {
-                    told.push(*watch_id);
+                if !was_sent && self.is_up_to_date(watcher) {
+                    idle.push(*watch_id);
                 }
             }
-            for key in self.streams[place].watchers.values() {
+            for key in self.streams[slot].watchers.values() {
                 let Some(watcher) = self.watchers.get_mut(key) else {
                     continue;
                 };
                 watcher.was_sent = false;
-                if let Some(member) = self.groups.member(&watcher.interest, place) {
+                if let Some(member) = self.groups.member(&watcher.interest, slot) {
                     member.was_sent = false;
                 }
             }
-            told.sort_unstable();
-            for watch_id in told {
-                self.notify(place, watch_id, self.revision, NoticeKind::Progress);
+            idle.sort_unstable();
+            for watch_id in idle {
+                self.notify(slot, watch_id, self.revision, NoticeKind::Progress);
             }
-            self.streams[place].progress_at = None;
+            self.streams[slot].progress_at = None;
             if is_wanted {
-                self.schedule_tick(place, now);
+                self.schedule_tick(slot, now);
             }
         }
     }
 
-    fn schedule_tick(&mut self, place: usize, now: Duration) {
+    fn schedule_tick(&mut self, slot: usize, now: Duration) {
         let interval = self.shared.options.progress_interval;
-        let stream = &mut self.streams[place];
-        // Spreads streams over a tenth of the interval, without any randomness.
+        let stream = &mut self.streams[slot];
+        // Deterministic jitter of up to a tenth of the interval.
         let part =
             u32::try_from(stream.serial.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 54).unwrap_or(0);
         let due = now + interval + interval * part / 10_240;
         stream.progress_at = Some(due);
-        self.ticks.insert((due, place));
+        self.ticks.insert((due, slot));
     }
 
     fn set_state(&mut self, key: u64, state: State) {
@@ -351,88 +353,89 @@ impl Core {
             return;
         };
         match watcher.state {
-            State::Live => {
-                self.live -= 1;
+            State::Synced => {
+                self.synced -= 1;
                 if let Some(stream) = self.streams.get_mut(watcher.stream) {
                     stream.set_incomplete();
                 }
                 self.groups
                     .leave(&watcher.interest, watcher.stream, watcher.watch_id);
             }
-            State::Behind(cursor) => drop(self.behind.remove(&(cursor, key))),
+            State::Unsynced(cursor) => drop(self.unsynced.remove(&(cursor, key))),
             State::Waiting(start) => drop(self.waiting.remove(&(start, key))),
-            // These lists may keep the watcher: code that goes through them looks at its state.
-            State::Scanning(_) | State::Stuck(_) => {}
+            // These lists may keep the watcher, because their consumers check its state.
+            State::Scanning(_) | State::Blocked(_) => {}
         }
     }
 
-    /// A watcher that is "behind" at the hub's revision is live.
+    /// Enters `state`. An unsynced watcher whose cursor is at the hub's revision becomes synced.
     fn enter_state(&mut self, key: u64, state: State) {
         let Some(watcher) = self.watchers.get_mut(&key) else {
             return;
         };
         watcher.state = match state {
-            State::Behind(cursor) if cursor >= self.revision => State::Live,
+            State::Unsynced(cursor) if cursor >= self.revision => State::Synced,
             other => other,
         };
         match watcher.state {
-            State::Live => {
-                self.live += 1;
-                // Watchers of a group share one copy of what they want.
+            State::Synced => {
+                self.synced += 1;
+                // The watchers of a group share one copy of their interest.
                 watcher.interest =
                     self.groups
                         .join(&watcher.interest, watcher.stream, watcher.watch_id);
             }
-            State::Behind(cursor) => drop(self.behind.insert((cursor, key))),
+            State::Unsynced(cursor) => drop(self.unsynced.insert((cursor, key))),
             State::Waiting(start) => drop(self.waiting.insert((start, key))),
-            State::Stuck(_) => self.streams[watcher.stream].stuck.push(key),
+            State::Blocked(_) => self.streams[watcher.stream].blocked.push(key),
             State::Scanning(_) => {}
         }
     }
 
-    /// The stream's queue has drained: its watchers may go on.
-    fn has_room(&mut self, place: usize) {
-        let stream = &mut self.streams[place];
-        stream.awaits_room = false;
-        for key in std::mem::take(&mut stream.stuck) {
-            if let Some(State::Stuck(cursor)) = self.watchers.get(&key).map(|watcher| watcher.state)
+    /// Unblocks the watchers of a stream whose queue has drained.
+    fn has_capacity(&mut self, slot: usize) {
+        let stream = &mut self.streams[slot];
+        stream.awaits_capacity = false;
+        for key in std::mem::take(&mut stream.blocked) {
+            if let Some(State::Blocked(cursor)) =
+                self.watchers.get(&key).map(|watcher| watcher.state)
             {
                 let cursor = cursor - i64::from(mutant::is_on("events-repeated"));
-                self.set_state(key, State::Behind(cursor));
+                self.set_state(key, State::Unsynced(cursor));
             }
         }
     }
 
-    /// The notice has no revision, as in etcd: the watcher has reached none from which its client could go on.
-    fn notify_compacted(&mut self, place: usize, watch_id: i64, compacted: i64) {
-        self.notify(place, watch_id, 0, NoticeKind::Compacted(compacted));
+    /// As in etcd, the notice has no revision: the watcher has reached none from which its client could resume.
+    fn notify_compacted(&mut self, slot: usize, watch_id: i64, compacted: i64) {
+        self.notify(slot, watch_id, 0, NoticeKind::Compacted(compacted));
     }
 
-    fn notify(&mut self, place: usize, watch_id: i64, revision: i64, kind: NoticeKind) {
+    fn notify(&mut self, slot: usize, watch_id: i64, revision: i64, kind: NoticeKind) {
         let notice = Notice {
             watch_id,
             revision,
             term: self.term(),
             kind,
         };
-        self.streams[place].stage(Item::Notice(notice));
-        self.mark_dirty(place);
+        self.streams[slot].stage(Item::Notice(notice));
+        self.mark_dirty(slot);
     }
 
-    fn mark_dirty(&mut self, place: usize) {
-        let stream = &mut self.streams[place];
+    fn mark_dirty(&mut self, slot: usize) {
+        let stream = &mut self.streams[slot];
         if !stream.is_dirty {
             stream.is_dirty = true;
-            self.dirty.push(place);
+            self.dirty.push(slot);
         }
     }
 
-    /// Hands over what was staged: one push for each stream, one wake-up for each shard.
+    /// Flushes the staged items, with one push per stream and one wake-up per shard.
     fn flush(&mut self) {
-        let mut alone: Vec<Waker> = Vec::new();
-        for place in std::mem::take(&mut self.dirty) {
-            // The stream may be gone, and its place empty or taken by another. Flushing that one is harmless.
-            let Some(stream) = self.streams.get_mut(place) else {
+        let mut unsharded: Vec<Waker> = Vec::new();
+        for slot in std::mem::take(&mut self.dirty) {
+            // The stream may be closed, and its slot empty or reused. Flushing another stream is harmless.
+            let Some(stream) = self.streams.get_mut(slot) else {
                 continue;
             };
             stream.is_dirty = false;
@@ -446,27 +449,27 @@ impl Core {
             }
             match stream.shard.and_then(|number| self.shards.get_mut(number)) {
                 Some(shard) => shard.batch.extend(waker),
-                None => alone.extend(waker),
+                None => unsharded.extend(waker),
             }
-            if !stream.stuck.is_empty() && !stream.awaits_room {
-                stream.awaits_room = stream.outbox.await_room();
-                if !stream.awaits_room {
-                    self.has_room(place);
+            if !stream.blocked.is_empty() && !stream.awaits_capacity {
+                stream.awaits_capacity = stream.outbox.await_capacity();
+                if !stream.awaits_capacity {
+                    self.has_capacity(slot);
                 }
             }
         }
         for shard in &mut self.shards {
             shard.mailbox.wake(&mut shard.batch);
         }
-        alone.into_iter().for_each(Waker::wake);
+        unsharded.into_iter().for_each(Waker::wake);
     }
 
-    /// How many watchers are behind or stuck.
+    /// Returns the number of unsynced and blocked watchers.
     fn slow(&self) -> usize {
-        self.watchers.len() - self.live - self.waiting.len()
+        self.watchers.len() - self.synced - self.waiting.len()
     }
 
-    fn count(&self) {
+    fn update_stats(&self) {
         let stats = &self.shared.stats;
         stats.watchers.store(self.watchers.len(), Ordering::Relaxed);
         stats.slow_watchers.store(self.slow(), Ordering::Relaxed);
@@ -476,8 +479,8 @@ impl Core {
     fn count_events(&self, responses: &[Response], receivers: usize) {
         let events: usize = responses
             .iter()
-            .flat_map(|response| &response.pieces)
-            .map(|piece| piece.events())
+            .flat_map(|response| &response.fragments)
+            .map(|fragment| fragment.events())
             .sum();
         self.shared
             .stats
@@ -485,7 +488,7 @@ impl Core {
             .fetch_add((events * receivers) as u64, Ordering::Relaxed);
     }
 
-    /// The revision that a client may already have seen: the hub may be a little behind the store.
+    /// Returns the revision that a client may already have seen. The hub may lag slightly behind the store.
     fn store_revision(&self) -> i64 {
         self.shared.reader.view().revision.max(self.revision)
     }
@@ -495,7 +498,7 @@ impl Core {
     }
 }
 
-/// Queues responses that bring some watchers of a stream from `after` to `up_to`, as far as there is room.
+/// Stages the responses that advance some watchers of a stream from `after` to `up_to`, as far as capacity allows.
 fn stage(
     stream: &mut StreamState,
     watch_ids: &Arc<Vec<i64>>,
@@ -506,7 +509,7 @@ fn stage(
 ) -> Reached {
     let mut cursor = after;
     for (number, response) in responses.iter().enumerate() {
-        if !stream.outbox.has_room() {
+        if !stream.outbox.has_capacity() {
             if mutant::is_on("overflow-lost") {
                 return Reached::All;
             }
@@ -522,18 +525,19 @@ fn stage(
                 watch_ids: watch_ids.clone(),
                 revision: cursor,
                 term,
-                has_more: number + 1 < response.pieces.len(),
-                payload: response.pieces[number].clone(),
+                has_more: number + 1 < response.fragments.len(),
+                payload: response.fragments[number].clone(),
             })
         };
-        if response.pieces.len() == 1 {
+        if response.fragments.len() == 1 {
             stream.stage(events(watch_ids, 0));
             continue;
         }
-        // The fragments of one response must follow each other: clients rely on that to join them.
+        // The fragments of a response must be consecutive, because clients rely on that to reassemble them.
         for watch_id in watch_ids.iter() {
             let watch_id = Arc::new(vec![*watch_id]);
-            (0..response.pieces.len()).for_each(|number| stream.stage(events(&watch_id, number)));
+            (0..response.fragments.len())
+                .for_each(|number| stream.stage(events(&watch_id, number)));
         }
     }
     Reached::All

@@ -1,19 +1,19 @@
-//! Carries out what streams ask for: to open and close, to create and cancel watchers, and to tell progress.
+//! Handles stream requests: opening and closing streams, creating and cancelling watchers, and progress requests.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_net::shard::Mailbox;
-use holdfast_state::auth::{Access, Caller as Known};
+use holdfast_state::auth::{Access, Caller as ResolvedCaller};
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{Reader, StoreError};
 
 use super::{Core, Shard};
 use crate::auth::Caller;
 use crate::auth::registry_guard::WatchRule;
-use crate::watch::catch_up::Scanned;
+use crate::watch::catch_up::ScanResult;
 use crate::watch::hub::{Command, Create, Request};
-use crate::watch::outbox::{NoticeKind, Outbox, Refused};
+use crate::watch::outbox::{NoticeKind, Outbox, WatchRejection};
 use crate::watch::watcher::{State, StreamState, Watcher};
 
 impl Core {
@@ -26,41 +26,44 @@ impl Core {
             } => self.open(stream, outbox, mailbox),
             Command::Close { stream } => self.close(stream),
             Command::Drained { stream } => {
-                if let Some(&place) = self.by_serial.get(&stream) {
-                    self.has_room(place);
+                if let Some(&slot) = self.by_serial.get(&stream) {
+                    self.has_capacity(slot);
                 }
             }
             Command::Request { stream, request } => {
-                if let Some(&place) = self.by_serial.get(&stream) {
-                    self.streams[place].requests += 1;
-                    self.mark_dirty(place);
+                if let Some(&slot) = self.by_serial.get(&stream) {
+                    self.streams[slot].requests += 1;
+                    self.mark_dirty(slot);
                     match request {
-                        Request::Create(create) => self.create(place, create, now),
-                        Request::Cancel(watch_id) => self.cancel(place, watch_id),
-                        Request::Progress => self.progress(place),
+                        Request::Create(create) => self.create(slot, create, now),
+                        Request::Cancel(watch_id) => self.cancel(slot, watch_id),
+                        Request::Progress => self.progress(slot),
                     }
                 }
             }
-            Command::Scanned(scanned) => {
-                let is_of_changes = matches!(
-                    scanned,
-                    Scanned::Told {
-                        is_of_history: false,
+            Command::ScanResult(result) => {
+                let is_from_ring = matches!(
+                    result,
+                    ScanResult::Delivery {
+                        is_from_history: false,
                         ..
                     }
                 );
-                self.is_scanning &= is_of_changes;
-                match scanned {
-                    Scanned::Told {
-                        up_to, told, left, ..
+                self.is_scanning &= is_from_ring;
+                match result {
+                    ScanResult::Delivery {
+                        up_to,
+                        deliveries,
+                        deferred,
+                        ..
                     } => {
-                        self.tell(told, up_to);
-                        left.into_iter().for_each(|key| self.scan_again(key));
+                        self.deliver(deliveries, up_to);
+                        deferred.into_iter().for_each(|key| self.scan_again(key));
                     }
-                    Scanned::Compacted(watchers) => {
+                    ScanResult::Compacted(watchers) => {
                         watchers.into_iter().for_each(|key| self.scan_again(key))
                     }
-                    Scanned::Fault(error) => return Err(error),
+                    ScanResult::Failed(error) => return Err(error),
                 }
             }
         }
@@ -70,68 +73,67 @@ impl Core {
     fn open(&mut self, serial: u64, outbox: Arc<Outbox>, mailbox: Option<Arc<Mailbox>>) {
         let shard = mailbox.map(|mailbox| {
             let mut known = self.shards.iter();
-            let place = known.position(|shard| Arc::ptr_eq(&shard.mailbox, &mailbox));
-            place.unwrap_or_else(|| {
+            let slot = known.position(|shard| Arc::ptr_eq(&shard.mailbox, &mailbox));
+            slot.unwrap_or_else(|| {
                 let batch = Vec::new();
                 self.shards.push(Shard { mailbox, batch });
                 self.shards.len() - 1
             })
         });
-        let place = self.streams.insert(StreamState::new(serial, outbox, shard));
-        self.by_serial.insert(serial, place);
+        let slot = self.streams.insert(StreamState::new(serial, outbox, shard));
+        self.by_serial.insert(serial, slot);
     }
 
     fn close(&mut self, serial: u64) {
-        let Some(place) = self.by_serial.remove(&serial) else {
+        let Some(slot) = self.by_serial.remove(&serial) else {
             return;
         };
-        let stream = self.streams.remove(place);
+        let stream = self.streams.remove(slot);
         for key in stream.watchers.into_values() {
             let Some(watcher) = self.forget(key) else {
                 continue;
             };
             match watcher.state {
-                State::Live => {
-                    self.live -= 1;
+                State::Synced => {
+                    self.synced -= 1;
                     // This also removes the stream's other watchers with the same interest.
-                    self.groups.leave_all(&watcher.interest, place);
+                    self.groups.leave_all(&watcher.interest, slot);
                 }
-                State::Behind(cursor) => drop(self.behind.remove(&(cursor, key))),
+                State::Unsynced(cursor) => drop(self.unsynced.remove(&(cursor, key))),
                 State::Waiting(start) => drop(self.waiting.remove(&(start, key))),
-                State::Scanning(_) | State::Stuck(_) => {}
+                State::Scanning(_) | State::Blocked(_) => {}
             }
         }
         if let Some(due) = stream.progress_at {
-            self.ticks.remove(&(due, place));
+            self.ticks.remove(&(due, slot));
         }
     }
 
-    fn create(&mut self, place: usize, create: Create, now: Duration) {
+    fn create(&mut self, slot: usize, create: Create, now: Duration) {
         let compacted = self.shared.reader.view().compact_revision;
         let store_revision = self.store_revision();
-        let refused = if create.start_revision < 0 {
-            Some(Refused::Revision)
-        } else if let Err(denial) = self.judge(&create, now) {
-            Some(Refused::Denied(denial))
-        } else if !meets(create.rule, &create.caller, &self.shared.reader) {
-            Some(Refused::Hidden)
+        let rejection = if create.start_revision < 0 {
+            Some(WatchRejection::InvalidRevision)
+        } else if let Err(error) = self.authorize(&create, now) {
+            Some(WatchRejection::Denied(error))
+        } else if !satisfies(create.rule, &create.caller, &self.shared.reader) {
+            Some(WatchRejection::RegistryGuarded)
         } else if create.range.is_none() {
-            Some(Refused::EmptyRange)
-        } else if create.watch_id != 0
-            && self.streams[place].watchers.contains_key(&create.watch_id)
+            Some(WatchRejection::EmptyRange)
+        } else if create.watch_id != 0 && self.streams[slot].watchers.contains_key(&create.watch_id)
         {
-            Some(Refused::DuplicateId)
+            Some(WatchRejection::DuplicateId)
         } else if self.watcher_bytes > self.shared.options.watcher_bytes {
-            Some(Refused::TooMany)
+            Some(WatchRejection::TooManyWatchers)
         } else {
             None
         };
-        let (Some(interest), None) = (create.interest(), refused) else {
-            let why = refused.unwrap_or(Refused::EmptyRange);
-            self.notify(place, -1, store_revision, NoticeKind::Refused(why));
+        let (Some(interest), None) = (create.interest(), rejection) else {
+            let reason = rejection.unwrap_or(WatchRejection::EmptyRange);
+            self.notify(slot, -1, store_revision, NoticeKind::Rejected(reason));
             return;
         };
-        let stream = &mut self.streams[place];
+        let stream = &mut self.streams[slot];
         let watch_id = if create.watch_id == 0 {
             while stream.watchers.contains_key(&stream.next_id) {
                 stream.next_id += 1;
@@ -141,9 +143,9 @@ impl Core {
         } else {
             create.watch_id
         };
-        self.notify(place, watch_id, store_revision, NoticeKind::Created);
+        self.notify(slot, watch_id, store_revision, NoticeKind::Created);
         if create.start_revision > 0 && create.start_revision < compacted {
-            self.notify_compacted(place, watch_id, compacted);
+            self.notify_compacted(slot, watch_id, compacted);
             return;
         }
         let start = if create.start_revision == 0 {
@@ -156,12 +158,12 @@ impl Core {
         let state = if start > self.revision + 1 {
             State::Waiting(start)
         } else {
-            State::Behind(start - 1)
+            State::Unsynced(start - 1)
         };
-        self.streams[place].set_incomplete();
-        self.streams[place].watchers.insert(watch_id, key);
+        self.streams[slot].set_incomplete();
+        self.streams[slot].watchers.insert(watch_id, key);
         let watcher = Watcher {
-            stream: place,
+            stream: slot,
             watch_id,
             interest: Arc::new(interest),
             caller: create.caller,
@@ -174,16 +176,16 @@ impl Core {
         self.watcher_bytes += watcher.bytes();
         self.watchers.insert(key, watcher);
         self.enter_state(key, state);
-        if create.progress_notify && self.streams[place].progress_at.is_none() {
-            self.schedule_tick(place, now);
+        if create.progress_notify && self.streams[slot].progress_at.is_none() {
+            self.schedule_tick(slot, now);
         }
     }
 
-    /// Whether a client may have a watcher.
-    fn judge(&self, create: &Create, now: Duration) -> Result<(), AuthError> {
+    /// Checks that the caller may create the watcher.
+    fn authorize(&self, create: &Create, now: Duration) -> Result<(), AuthError> {
         let reader = &self.shared.reader;
         let auth = &reader.view().auth;
-        let known = create.caller.known(auth, || now)?;
+        let known = create.caller.resolve(auth, || now)?;
         match &create.range {
             Some(range) => {
                 let (key, end) = range.bounds();
@@ -193,25 +195,25 @@ impl Core {
         }
     }
 
-    /// Ends watchers whose clients may no longer read all of the keys. What counts is the user: a watcher may outlive the
-    /// token with which it was made.
-    pub(in crate::watch) fn rights_changed(&mut self) {
+    /// Cancels watchers whose users may no longer read their whole range. The user is checked, not the token, which a
+    /// watcher may outlive.
+    pub(in crate::watch) fn permissions_changed(&mut self) {
         let reader = &self.shared.reader;
         let view = reader.view();
         let auth = &view.auth;
         let mut ended = Vec::new();
         for watcher in self.watchers.values() {
             let known = match &watcher.caller {
-                Caller::Node => Known::Node,
-                client => Known::Client {
+                Caller::Node => ResolvedCaller::Node,
+                client => ResolvedCaller::Client {
                     user: client.name(),
                     revision: auth.revision(),
                 },
             };
             let (key, end) = watcher.interest.range.bounds();
-            if let Err(denial) = auth.authorize(known, Access::Read(key, &end), reader.leases()) {
-                ended.push((watcher.stream, watcher.watch_id, denial));
-            } else if !meets(watcher.rule, &watcher.caller, reader) {
+            if let Err(error) = auth.authorize(known, Access::Read(key, &end), reader.leases()) {
+                ended.push((watcher.stream, watcher.watch_id, error));
+            } else if !satisfies(watcher.rule, &watcher.caller, reader) {
                 ended.push((
                     watcher.stream,
                     watcher.watch_id,
@@ -219,32 +221,27 @@ impl Core {
                 ));
             }
         }
-        // The order in the map is random.
-        ended.sort_unstable_by_key(|(place, watch_id, _)| (*place, *watch_id));
-        for (place, watch_id, denial) in ended {
-            self.remove(place, watch_id);
-            self.notify(
-                place,
-                watch_id,
-                self.revision,
-                NoticeKind::Forbidden(denial),
-            );
+        // The map's iteration order is random.
+        ended.sort_unstable_by_key(|(slot, watch_id, _)| (*slot, *watch_id));
+        for (slot, watch_id, error) in ended {
+            self.remove(slot, watch_id);
+            self.notify(slot, watch_id, self.revision, NoticeKind::Forbidden(error));
         }
     }
 
-    fn cancel(&mut self, place: usize, watch_id: i64) {
-        if self.remove(place, watch_id) {
-            // As for a new watcher: the revision that a client may already have seen.
+    fn cancel(&mut self, slot: usize, watch_id: i64) {
+        if self.remove(slot, watch_id) {
+            // As for a new watcher, report the revision that a client may already have seen.
             let revision = self.store_revision();
-            self.notify(place, watch_id, revision, NoticeKind::Canceled);
+            self.notify(slot, watch_id, revision, NoticeKind::Canceled);
         }
     }
 
-    pub(super) fn remove(&mut self, place: usize, watch_id: i64) -> bool {
-        let Some(key) = self.streams[place].watchers.remove(&watch_id) else {
+    pub(super) fn remove(&mut self, slot: usize, watch_id: i64) -> bool {
+        let Some(key) = self.streams[slot].watchers.remove(&watch_id) else {
             return false;
         };
-        self.streams[place].set_incomplete();
+        self.streams[slot].set_incomplete();
         self.leave_state(key);
         self.forget(key);
         true
@@ -256,17 +253,17 @@ impl Core {
         Some(watcher)
     }
 
-    /// Asks for an answer at the store's current revision, which the hub may not have reached yet.
-    fn progress(&mut self, place: usize) {
-        let due = (self.store_revision(), self.streams[place].serial);
+    /// Queues a progress request at the store's current revision, which the hub may not have reached yet.
+    fn progress(&mut self, slot: usize) {
+        let due = (self.store_revision(), self.streams[slot].serial);
         if self.progress_due.last() != Some(&due) {
             self.progress_due.push(due);
         }
     }
 
-    /// Answers streams whose revision is reached, if all their watchers were told everything. Otherwise there is no
-    /// answer: the client asks again.
-    pub(super) fn answer_progress(&mut self) {
+    /// Responds to progress requests whose revision has been reached, if all watchers of the stream are synced.
+    /// Otherwise there is no response, and the client retries.
+    pub(super) fn respond_to_progress_requests(&mut self) {
         if self
             .progress_due
             .first()
@@ -274,45 +271,45 @@ impl Core {
         {
             return;
         }
-        // In order of revisions, because the store's never goes back.
+        // The list is sorted, because the store's revision never decreases.
         let end = self
             .progress_due
             .partition_point(|(revision, _)| *revision <= self.revision);
         let due: Vec<(i64, u64)> = self.progress_due.drain(..end).collect();
         for (_, serial) in due {
-            let Some(&place) = self.by_serial.get(&serial) else {
+            let Some(&slot) = self.by_serial.get(&serial) else {
                 continue;
             };
-            let keys = &self.streams[place].watchers;
-            let has_all = |key| {
+            let keys = &self.streams[slot].watchers;
+            let is_up_to_date = |key| {
                 self.watchers
                     .get(key)
-                    .is_none_or(|watcher| self.has_all(watcher))
+                    .is_none_or(|watcher| self.is_up_to_date(watcher))
             };
-            if !keys.is_empty() && keys.values().all(has_all) {
-                self.streams[place].is_complete = true;
-                self.notify(place, -1, self.revision, NoticeKind::Progress);
+            if !keys.is_empty() && keys.values().all(is_up_to_date) {
+                self.streams[slot].is_complete = true;
+                self.notify(slot, -1, self.revision, NoticeKind::Progress);
             }
         }
     }
 }
 
-/// Whether a client meets a rule of the guard, by its user's current roles.
-fn meets(rule: WatchRule, caller: &Caller, reader: &Reader) -> bool {
+/// Returns whether the caller's current roles satisfy a rule of the registry guard.
+fn satisfies(rule: WatchRule, caller: &Caller, reader: &Reader) -> bool {
     let view = reader.view();
     if !rule.enforcement.applies(&view) {
         return true;
     }
-    let user = Known::Client {
+    let user = ResolvedCaller::Client {
         user: caller.name(),
         revision: view.auth.revision(),
     };
-    let asked = if rule.needs_root {
+    let access = if rule.needs_root {
         Access::Root
     } else {
         Access::Authenticated
     };
     view.auth.is_enabled()
         && !caller.name().is_empty()
-        && view.auth.authorize(user, asked, reader.leases()).is_ok()
+        && view.auth.authorize(user, access, reader.leases()).is_ok()
 }

@@ -520,7 +520,10 @@ fn retained_bytes(options: &Options) -> u64 {
 /// Returns the feature level of a database, or `None` if it has none yet. Fails unless this version supports the level.
 ///
 /// It only reads, so it also works on an engine that is opened read-only.
-pub fn check_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<Option<u32>, StoreError> {
+pub fn check_feature_level(
+    engine: &dyn StateEngine,
+    max_level: u32,
+) -> Result<Option<u32>, StoreError> {
     match meta::feature_level(engine)? {
         Some(found) if found > max_level => Err(StoreError::NewerFeatureLevel {
             found,
@@ -624,7 +627,7 @@ fn apply_commands(
     writer.time_ms = envelope.leader_time_ms;
     results.reserve(envelope.commands.len());
     for command in &envelope.commands {
-        let origin = (command.member, command.boot);
+        let origin = (command.member_id, command.boot_count);
         writer.budget = ResponseBudget::new(respond_to.is_none_or(|here| here == origin));
         writer.author.clone_from(&command.user);
         let op = command.op.as_ref();
@@ -632,8 +635,8 @@ fn apply_commands(
         let result = apply_command(writer, id, caller_of(command), op)?;
         writer.finish_command();
         let &Command {
-            member,
-            boot,
+            member_id: member,
+            boot_count: boot,
             sequence,
             ..
         } = command;
@@ -712,6 +715,6 @@ fn apply_command(
             let change = change.as_ref();
             writer.auth_change(change.expect("unknown commands were rejected before"))
         }
-        Op::Login(login) => writer.login(caller, login),
+        Op::Authenticate(request) => writer.authenticate(caller, request),
     })
 }

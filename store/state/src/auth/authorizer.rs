@@ -118,7 +118,7 @@ impl Authorizer<'_> {
             Op::LeaseCheckpoints(_) | Op::LeaseExpiry(_) => Err(AuthError::PermissionDenied),
             Op::Compact(_) | Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) => self.root(),
             // The password has already been verified.
-            Op::Login(_) => Ok(()),
+            Op::Authenticate(_) => Ok(()),
         }
     }
 

@@ -67,7 +67,7 @@ impl Alarms {
             | Op::MemberChange(_)
             | Op::LeaseCheckpoints(_)
             | Op::AuthChange(_)
-            | Op::Login(_) => false,
+            | Op::Authenticate(_) => false,
         };
         if writes && self.is_active(AlarmType::Corrupt) {
             return Some(RequestError::Corrupt);
@@ -129,7 +129,7 @@ pub fn cost(op: &Op) -> u64 {
         | Op::LeaseCheckpoints(_)
         | Op::LeaseExpiry(_)
         | Op::AuthChange(_)
-        | Op::Login(_) => 0,
+        | Op::Authenticate(_) => 0,
     }
 }
 

@@ -177,7 +177,7 @@ impl Members {
     pub(crate) fn to_table(&self) -> MemberTable {
         MemberTable {
             members: self.list(),
-            removed: self.removed().collect(),
+            removed_ids: self.removed().collect(),
             version: self.version,
         }
     }
@@ -186,7 +186,7 @@ impl Members {
     pub(crate) fn from_table(table: MemberTable) -> Option<Self> {
         let members = table.members.into_iter().map(|member| (member.id, member));
         let members: BTreeMap<_, _> = members.collect();
-        let removed: BTreeSet<_> = table.removed.into_iter().collect();
+        let removed: BTreeSet<_> = table.removed_ids.into_iter().collect();
         let is_valid =
             !members.contains_key(&0) && removed.iter().all(|id| !members.contains_key(id));
         is_valid.then_some(Self {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_proto::command::Login;
+use holdfast_proto::command::Authenticate;
 use holdfast_proto::command::auth_change::Change as AuthChange;
 use holdfast_proto::command::member_change::Change as MemberChange;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmResponse, ResponseHeader};
@@ -196,7 +196,6 @@ impl Writer<'_> {
         Ok(CommandResponse::Members(self.members.list()))
     }
 
-
     fn put_auth_item(&mut self, item: &AuthItem) {
         self.batch.put(
             Family::Meta,
@@ -237,10 +236,10 @@ impl Writer<'_> {
     }
 
     /// Issues a token, unless the password may have changed since it was verified.
-    pub(crate) fn login(
+    pub(crate) fn authenticate(
         &mut self,
         caller: Caller<'_>,
-        login: &Login,
+        request: &Authenticate,
     ) -> Result<CommandResponse, RequestError> {
         if !self.auth.is_enabled() {
             return Err(AuthError::NotEnabled.into());
@@ -257,7 +256,7 @@ impl Writer<'_> {
         }
         self.token_changes.push(TokenChange::Issued {
             user: user.to_owned(),
-            token: Bytes::copy_from_slice(&login.token),
+            token: Bytes::copy_from_slice(&request.token_hash),
         });
         Ok(CommandResponse::Auth(self.header()))
     }

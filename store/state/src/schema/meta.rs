@@ -276,7 +276,6 @@ mod tests {
         }
     }
 
-
     #[test]
     fn alarms_round_trip() {
         for active in [
@@ -306,7 +305,7 @@ mod tests {
         };
         let stored = |members: Vec<Member>, removed: Vec<u64>| MemberTable {
             members,
-            removed,
+            removed_ids: removed,
             version: 9,
         };
         let good = stored(vec![member(3), member(7)], vec![2, 5]).encode_to_vec();

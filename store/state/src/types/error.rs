@@ -56,8 +56,11 @@ pub enum StoreError {
         known: u32,
     },
     /// The database was written by a version that was never released.
-    #[error("the state database has feature level {found}, but this version needs {} or higher: save a snapshot with \
-         the version that wrote it, and restore that snapshot with this version", super::feature_level::OLDEST)]
+    #[error(
+        "the state database has feature level {found}, but this version needs {} or higher: save a snapshot with \
+         the version that wrote it, and restore that snapshot with this version",
+        super::feature_level::OLDEST
+    )]
     OlderFeatureLevel {
         /// The feature level on disk.
         found: u32,

@@ -40,7 +40,7 @@ pub fn required_by(op: Option<&Op>) -> Option<u32> {
         | Op::LeaseCheckpoints(_)
         | Op::LeaseExpiry(_)
         | Op::AuthChange(_)
-        | Op::Login(_) => Some(OLDEST),
+        | Op::Authenticate(_) => Some(OLDEST),
         #[cfg(feature = "next-version")]
         Op::NextPut(_) => Some(NEXT),
         #[cfg(not(feature = "next-version"))]

@@ -603,8 +603,8 @@ fn commands() -> Vec<Op> {
 
 fn envelope(ops: Vec<Op>) -> Vec<u8> {
     let commands = ops.into_iter().enumerate().map(|(sequence, op)| Command {
-        member: 0xa1,
-        boot: 1,
+        member_id: 0xa1,
+        boot_count: 1,
         sequence: sequence as u64,
         user: "user".to_owned(),
         auth_revision: 1,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_proto::command::auth_change::Change;
 use holdfast_proto::command::command::Op;
-use holdfast_proto::command::{AuthChange, Batch, Command, Login};
+use holdfast_proto::command::{AuthChange, Authenticate, Batch, Command};
 use holdfast_proto::etcd::authpb::permission::Type;
 use holdfast_proto::etcd::authpb::{Permission, User, UserAddOptions};
 use holdfast_proto::etcd::etcdserverpb::{
@@ -287,8 +287,8 @@ fn a_lease_that_got_a_foreign_key_after_the_check_is_not_revoked() {
 fn a_login_needs_the_revision_at_which_the_password_was_checked() {
     let (mut machine, _) = with_users();
     let login = || {
-        Op::Login(Login {
-            token: vec![7; 32].into(),
+        Op::Authenticate(Authenticate {
+            token_hash: vec![7; 32].into(),
         })
     };
     let now = revision(&machine);
@@ -335,4 +335,3 @@ fn users_and_roles_survive_restarts_and_come_with_an_installed_state() {
     let rejected = send(&mut other, "ann", now, Op::Put(put("z", "1")));
     assert_eq!(rejected, Err(AuthError::PermissionDenied.into()));
 }
-

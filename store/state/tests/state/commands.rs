@@ -60,8 +60,8 @@ pub(crate) fn txn(ops: Vec<Request>) -> Op {
 /// An entry of these commands; their sequence numbers count from 0.
 pub(crate) fn entry(index: u64, ops: Vec<Op>) -> Entry {
     let commands = ops.into_iter().enumerate().map(|(sequence, op)| Command {
-        member: 1,
-        boot: 1,
+        member_id: 1,
+        boot_count: 1,
         sequence: sequence as u64,
         op: Some(op),
         ..Default::default()

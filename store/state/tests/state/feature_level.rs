@@ -7,9 +7,7 @@ use holdfast_proto::command::{Batch, Command};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::types::error::Unsupported;
 use holdfast_state::types::feature_level::{FEATURE_LEVEL, NEXT, OLDEST};
-use holdfast_state::{
-    BATCH_FORMAT, Entry, LogId, Options, Payload, StateMachine, StoreError,
-};
+use holdfast_state::{BATCH_FORMAT, Entry, LogId, Options, Payload, StateMachine, StoreError};
 use prost::Message as _;
 
 use crate::commands::put;
@@ -38,7 +36,6 @@ fn opened(engine: &Arc<MemoryEngine>, max_feature_level: u32) -> Result<StateMac
     StateMachine::open_with(engine.clone(), Options::default(), max_feature_level)
 }
 
-
 #[test]
 fn a_database_stays_readable_for_old_versions_until_its_level_rises() {
     let engine = Arc::new(MemoryEngine::new());
@@ -60,7 +57,10 @@ fn a_database_stays_readable_for_old_versions_until_its_level_rises() {
     assert!(
         matches!(
             result,
-            Err(StoreError::NewerFeatureLevel { found: FEATURE_LEVEL, known: OLDEST })
+            Err(StoreError::NewerFeatureLevel {
+                found: FEATURE_LEVEL,
+                known: OLDEST
+            })
         ),
         "{result:?}"
     );

@@ -153,7 +153,7 @@ impl Model {
             Op::NextPut(_) => panic!("this version writes no commands of the next one"),
             Op::Alarm(_) => panic!("alarms are modelled in alarms.rs"),
             Op::MemberChange(_) => panic!("membership is modelled in members.rs"),
-            Op::AuthChange(_) | Op::Login(_) => panic!("users are tested in auth.rs"),
+            Op::AuthChange(_) | Op::Authenticate(_) => panic!("users are tested in auth.rs"),
         };
         if !work.changes.is_empty() {
             // As in etcd, the previous version of a change is the one from before the whole revision.

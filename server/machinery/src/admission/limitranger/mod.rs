@@ -1,36 +1,36 @@
-//! Ranges of limits: the default amounts of containers, and the bounds for what they may ask for.
+//! The LimitRanger admission plugin: applies default requests and limits, and enforces LimitRange constraints.
 
 use std::collections::HashSet;
 
 use crate::json::{Map, Value};
 use crate::resource::list;
-use crate::resource::list::{Amounts, View};
+use crate::resource::list::{Accounting, ResourceList};
 use crate::resource::quantity::Quantity;
-use crate::scheme::kind::Kind;
+use crate::scheme::api_resource::ApiResource;
 
-/// The annotation that says which amounts were filled in.
+/// The annotation that records which defaults were applied.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
-/// The most bytes that defaults may add to a pod. With more, the pod would be too large to be stored anyway.
-const MOST_ADDED: usize = 4 << 20;
+/// The maximum number of bytes that defaults may add to a pod. A larger pod could not be stored anyway.
+const MAX_ADDED_BYTES: usize = 4 << 20;
 
-/// The check of a pod stops once it has more errors than this.
-const MOST_ERRORS: usize = 10_000;
+/// Validation of a pod stops after this many errors.
+const MAX_ERRORS: usize = 10_000;
 
-/// The most units that upstream counts in thousandths.
-const MOST_IN_MILLIS: i128 = i64::MAX as i128 / 1000;
+/// The largest quantity that upstream compares in milli-units.
+const MAX_MILLI_VALUE: i128 = i64::MAX as i128 / 1000;
 
-/// Puts the defaults of a range into all containers of a new pod, and says so in an annotation. Both must have been
-/// through [`crate::scheme::defaulting::fill`]. If several ranges have a default, the first one counts.
-pub fn apply_limits(range: &Value, pod: &mut Value) {
-    let (mut requests, mut limits) = (Amounts::new(), Amounts::new());
-    for limit in of_type(range, "Container") {
-        requests.extend(list::read(&limit["defaultRequest"]));
-        limits.extend(list::read(&limit["default"]));
+/// Applies the defaults of a LimitRange to all containers of a new pod, and records them in an annotation. Both objects
+/// must already be defaulted. If several LimitRanges define a default, the first one applied wins.
+pub fn apply_defaults(range: &Value, pod: &mut Value) {
+    let (mut requests, mut limits) = (ResourceList::new(), ResourceList::new());
+    for limit in limits_of_type(range, "Container") {
+        requests.extend(list::from_value(&limit["defaultRequest"]));
+        limits.extend(list::from_value(&limit["default"]));
     }
     let mut notes = Vec::new();
-    let mut room = MOST_ADDED;
-    for (list, word) in [
+    let mut budget = MAX_ADDED_BYTES;
+    for (list, container_label) in [
         ("containers", "container"),
         ("initContainers", "init container"),
     ] {
@@ -43,58 +43,61 @@ pub fn apply_limits(range: &Value, pod: &mut Value) {
         {
             let name = container.get("name").and_then(Value::as_str);
             let name = name.unwrap_or_default().to_owned();
-            for (field, words, defaults) in [
+            for (field, field_label, defaults) in [
                 ("requests", "request", &requests),
                 ("limits", "limit", &limits),
             ] {
-                let set = complete(container, field, defaults, &mut room);
+                let set = merge_defaults(container, field, defaults, &mut budget);
                 if !set.is_empty() {
-                    notes.push(format!("{} {words} for {word} {name}", set.join(", ")));
+                    notes.push(format!(
+                        "{} {field_label} for {container_label} {name}",
+                        set.join(", ")
+                    ));
                 }
             }
         }
     }
     let metadata = pod.get_mut("metadata").and_then(Value::as_object_mut);
     if let Some(metadata) = metadata.filter(|_| !notes.is_empty())
-        && let Some(annotations) = object_of(metadata, "annotations")
+        && let Some(annotations) = object_entry(metadata, "annotations")
     {
         let note = format!("LimitRanger plugin set: {}", notes.join("; "));
         annotations.insert(ANNOTATION, note.into());
     }
 }
 
-/// Sets the amounts that a container does not ask for, as long as there is room. Returns their names.
-fn complete<'a>(
+/// Sets the resources that a container does not specify, until the budget is spent. Returns their names.
+fn merge_defaults<'a>(
     container: &mut Map,
     field: &str,
-    defaults: &'a Amounts,
-    room: &mut usize,
+    defaults: &'a ResourceList,
+    budget: &mut usize,
 ) -> Vec<&'a str> {
     let known = |container: &Map, name: &str| {
         let list = container.get("resources").and_then(|all| all.get(field));
         list.is_some_and(|list| list.get(name).is_some())
     };
     let mut set = Vec::new();
-    for (name, amount) in defaults {
+    for (name, quantity) in defaults {
         if known(container, name) {
             continue;
         }
-        // Its length in JSON: the name, the amount, and the signs around them, `"name":"1",`.
-        let Some(rest) = room.checked_sub(name.len() + 7) else {
+        // The JSON size of the entry: `"name":"1",`.
+        let Some(rest) = budget.checked_sub(name.len() + 7) else {
             break;
         };
-        *room = rest;
-        let list = object_of(container, "resources").and_then(|all| object_of(all, field));
+        *budget = rest;
+        let list = object_entry(container, "resources").and_then(|all| object_entry(all, field));
         if let Some(list) = list {
-            list.insert(name.clone(), amount.to_string().into());
+            list.insert(name.clone(), quantity.to_string().into());
             set.push(name.as_str());
         }
     }
     set
 }
 
-/// The object in a field, created if the field is missing. `None` if the field has another type.
-fn object_of<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
+/// Returns the object in a field, creating it if missing. Returns `None` if the field has another type.
+fn object_entry<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     let value = object.entry(name).or_insert(Value::Null);
     if value.is_null() {
         *value = Value::Object(Map::new());
@@ -102,47 +105,51 @@ fn object_of<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     value.as_object_mut()
 }
 
-fn of_type<'a>(range: &'a Value, kind: &'static str) -> impl Iterator<Item = &'a Value> {
+fn limits_of_type<'a>(range: &'a Value, kind: &'static str) -> impl Iterator<Item = &'a Value> {
     let limits = range["spec"]["limits"].as_array();
     let limits = limits.into_iter().flatten();
     limits.filter(move |limit| limit["type"] == kind)
 }
 
-/// Checks a pod or claim against a range. This is for pods that are created or resized, and for claims that are created
-/// or changed, but not once they are being deleted. Other kinds always pass.
+/// Validates a pod or PVC against a LimitRange. Call it when a pod is created or resized, and when a PVC is created or
+/// updated, unless the object is being deleted. Other resources always pass.
 ///
 /// # Errors
 ///
-/// Which amounts are out of range, in the words that follow `is forbidden: `.
-pub fn check_limits(range: &Value, kind: &Kind, object: &Value) -> Result<(), String> {
+/// Returns the violated constraints, as the message that follows `is forbidden: `.
+pub fn validate_limits(
+    range: &Value,
+    resource: &ApiResource,
+    object: &Value,
+) -> Result<(), String> {
     let mut errors = Vec::new();
-    match (kind.group.as_str(), kind.kind.as_str()) {
+    match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Pod") => check_pod(range, object, &mut errors),
         ("", "PersistentVolumeClaim") => {
-            for limit in of_type(range, "PersistentVolumeClaim") {
-                let asked = Asked {
-                    of: "PersistentVolumeClaim",
-                    requests: list::read(&object["spec"]["resources"]["requests"]),
-                    limits: Amounts::new(),
+            for limit in limits_of_type(range, "PersistentVolumeClaim") {
+                let requirements = Requirements {
+                    limit_type: "PersistentVolumeClaim",
+                    requests: list::from_value(&object["spec"]["resources"]["requests"]),
+                    limits: ResourceList::new(),
                 };
-                for (name, least) in list::read(&limit["min"]) {
-                    errors.extend(asked.below(&name, &least));
+                for (name, min) in list::from_value(&limit["min"]) {
+                    errors.extend(requirements.min_constraint(&name, &min));
                 }
-                for (name, most) in list::read(&limit["max"]) {
-                    errors.extend(asked.request_above(&name, &most));
+                for (name, max) in list::from_value(&limit["max"]) {
+                    errors.extend(requirements.max_request_constraint(&name, &max));
                 }
             }
         }
         _ => {}
     }
-    match joined(&errors) {
+    match aggregate_errors(&errors) {
         None => Ok(()),
-        Some(text) => Err(text),
+        Some(message) => Err(message),
     }
 }
 
-/// Joins errors as upstream does, each only once. `None` if there are none.
-fn joined(errors: &[String]) -> Option<String> {
+/// Joins deduplicated errors like upstream's `NewAggregate`. Returns `None` if there are none.
+fn aggregate_errors(errors: &[String]) -> Option<String> {
     let mut known = HashSet::new();
     let errors = errors.iter().map(String::as_str);
     let errors: Vec<&str> = errors.filter(|error| known.insert(*error)).collect();
@@ -161,117 +168,124 @@ fn check_pod(range: &Value, pod: &Value, errors: &mut Vec<String>) {
                 let lists = ["containers", "initContainers"];
                 let lists = lists.iter().map(|list| pod["spec"][*list].as_array());
                 for container in lists.flatten().flatten() {
-                    if errors.len() > MOST_ERRORS {
+                    if errors.len() > MAX_ERRORS {
                         return;
                     }
                     let resources = &container["resources"];
-                    let asked = Asked {
-                        of: "Container",
-                        requests: list::read(&resources["requests"]),
-                        limits: list::read(&resources["limits"]),
+                    let requirements = Requirements {
+                        limit_type: "Container",
+                        requests: list::from_value(&resources["requests"]),
+                        limits: list::from_value(&resources["limits"]),
                     };
-                    asked.check(limit, errors);
+                    requirements.check(limit, errors);
                 }
             }
             Some("Pod") => {
-                let asked = Asked {
-                    of: "Pod",
-                    requests: list::of_pod(pod, "requests", View::Spec),
-                    limits: list::of_pod(pod, "limits", View::Spec),
+                let requirements = Requirements {
+                    limit_type: "Pod",
+                    requests: list::pod_totals(pod, "requests", Accounting::Spec),
+                    limits: list::pod_totals(pod, "limits", Accounting::Spec),
                 };
-                asked.check(limit, errors);
+                requirements.check(limit, errors);
             }
             _ => {}
         }
     }
 }
 
-/// What a container, pod or claim asks for.
-struct Asked {
-    /// The type of limit that applies.
-    of: &'static str,
-    requests: Amounts,
-    limits: Amounts,
+/// The requests and limits of a container, pod or PVC.
+struct Requirements {
+    /// The `type` of the LimitRange item that applies.
+    limit_type: &'static str,
+    requests: ResourceList,
+    limits: ResourceList,
 }
 
-impl Asked {
+impl Requirements {
     fn check(&self, limit: &Value, errors: &mut Vec<String>) {
-        for (name, least) in list::read(&limit["min"]) {
-            errors.extend(self.below(&name, &least));
+        for (name, min) in list::from_value(&limit["min"]) {
+            errors.extend(self.min_constraint(&name, &min));
         }
-        for (name, most) in list::read(&limit["max"]) {
-            errors.extend(self.above(&name, &most));
+        for (name, max) in list::from_value(&limit["max"]) {
+            errors.extend(self.max_constraint(&name, &max));
         }
-        for (name, ratio) in list::read(&limit["maxLimitRequestRatio"]) {
-            errors.extend(self.too_far_apart(&name, &ratio));
+        for (name, ratio) in list::from_value(&limit["maxLimitRequestRatio"]) {
+            errors.extend(self.ratio_constraint(&name, &ratio));
         }
     }
 
-    /// Request, limit and bound as whole numbers that compare as upstream compares them.
-    fn numbers(&self, name: &str, bound: &Quantity) -> (i128, i128, i128) {
+    /// Returns the request, limit and bound as integers that compare as they do upstream.
+    fn comparable_values(&self, name: &str, bound: &Quantity) -> (i128, i128, i128) {
         let zero = Quantity::ZERO;
         let request = self.requests.get(name).unwrap_or(&zero);
         let limit = self.limits.get(name).unwrap_or(&zero);
         let all = [request, limit, bound];
-        match all.iter().all(|amount| amount.units() <= MOST_IN_MILLIS) {
+        match all
+            .iter()
+            .all(|quantity| quantity.units() <= MAX_MILLI_VALUE)
+        {
             true => (request.millis(), limit.millis(), bound.millis()),
             false => (request.units(), limit.units(), bound.units()),
         }
     }
 
-    fn below(&self, name: &str, least: &Quantity) -> Option<String> {
-        let (request, limit, bound) = self.numbers(name, least);
-        let start = format!("minimum {name} usage per {} is {least}", self.of);
+    fn min_constraint(&self, name: &str, min: &Quantity) -> Option<String> {
+        let (request, limit, bound) = self.comparable_values(name, min);
+        let prefix = format!("minimum {name} usage per {} is {min}", self.limit_type);
         match (self.requests.get(name), self.limits.get(name)) {
-            (None, _) => Some(format!("{start}.  No request is specified")),
-            (Some(asked), _) if request < bound => Some(format!("{start}, but request is {asked}")),
-            (_, Some(asked)) if limit < bound => Some(format!("{start}, but limit is {asked}")),
+            (None, _) => Some(format!("{prefix}.  No request is specified")),
+            (Some(value), _) if request < bound => {
+                Some(format!("{prefix}, but request is {value}"))
+            }
+            (_, Some(value)) if limit < bound => Some(format!("{prefix}, but limit is {value}")),
             _ => None,
         }
     }
 
-    fn above(&self, name: &str, most: &Quantity) -> Option<String> {
-        let (request, limit, bound) = self.numbers(name, most);
-        let start = format!("maximum {name} usage per {} is {most}", self.of);
+    fn max_constraint(&self, name: &str, max: &Quantity) -> Option<String> {
+        let (request, limit, bound) = self.comparable_values(name, max);
+        let prefix = format!("maximum {name} usage per {} is {max}", self.limit_type);
         match (self.requests.get(name), self.limits.get(name)) {
-            (_, None) => Some(format!("{start}.  No limit is specified")),
-            (_, Some(asked)) if limit > bound => Some(format!("{start}, but limit is {asked}")),
-            (Some(asked), _) if request > bound => Some(format!("{start}, but request is {asked}")),
+            (_, None) => Some(format!("{prefix}.  No limit is specified")),
+            (_, Some(value)) if limit > bound => Some(format!("{prefix}, but limit is {value}")),
+            (Some(value), _) if request > bound => {
+                Some(format!("{prefix}, but request is {value}"))
+            }
             _ => None,
         }
     }
 
-    /// The same check for objects that have no limits.
-    fn request_above(&self, name: &str, most: &Quantity) -> Option<String> {
-        let (request, _, bound) = self.numbers(name, most);
-        let start = format!("maximum {name} usage per {} is {most}", self.of);
+    /// Like [`Self::max_constraint`], for objects that have no limits.
+    fn max_request_constraint(&self, name: &str, max: &Quantity) -> Option<String> {
+        let (request, _, bound) = self.comparable_values(name, max);
+        let prefix = format!("maximum {name} usage per {} is {max}", self.limit_type);
         match self.requests.get(name) {
-            None => Some(format!("{start}.  No request is specified")),
-            Some(asked) if request > bound => Some(format!("{start}, but request is {asked}")),
+            None => Some(format!("{prefix}.  No request is specified")),
+            Some(value) if request > bound => Some(format!("{prefix}, but request is {value}")),
             _ => None,
         }
     }
 
-    fn too_far_apart(&self, name: &str, most: &Quantity) -> Option<String> {
-        let (request, limit, _) = self.numbers(name, most);
-        let start = format!(
-            "{name} max limit to request ratio per {} is {most}",
-            self.of
+    fn ratio_constraint(&self, name: &str, max: &Quantity) -> Option<String> {
+        let (request, limit, _) = self.comparable_values(name, max);
+        let prefix = format!(
+            "{name} max limit to request ratio per {} is {max}",
+            self.limit_type
         );
         if request == 0 {
             return Some(format!(
-                "{start}, but no request is specified or request is 0"
+                "{prefix}, but no request is specified or request is 0"
             ));
         }
         if limit == 0 {
-            return Some(format!("{start}, but no limit is specified or limit is 0"));
+            return Some(format!("{prefix}, but no limit is specified or limit is 0"));
         }
         let ratio = limit as f64 / request as f64;
-        let is_above = match most.units() <= MOST_IN_MILLIS {
-            true => ratio * 1000.0 > most.millis() as f64,
-            false => ratio > most.units() as f64,
+        let is_above = match max.units() <= MAX_MILLI_VALUE {
+            true => ratio * 1000.0 > max.millis() as f64,
+            false => ratio > max.units() as f64,
         };
-        is_above.then(|| format!("{start}, but provided ratio is {ratio:.6}"))
+        is_above.then(|| format!("{prefix}, but provided ratio is {ratio:.6}"))
     }
 }
 

@@ -1,18 +1,18 @@
 use super::*;
 use crate::json::json;
-use crate::scheme::kind::Kinds;
+use crate::scheme::api_resource::Scheme;
 
-fn filled(plural: &str, mut object: Value) -> Value {
-    crate::scheme::defaulting::fill(kind(plural), &mut object);
+fn defaulted(plural: &str, mut object: Value) -> Value {
+    crate::scheme::defaulting::set_defaults(kind(plural), &mut object);
     object
 }
 
-fn kind(plural: &str) -> &'static Kind {
-    Kinds::builtin().at("", "v1", plural).unwrap()
+fn kind(plural: &str) -> &'static ApiResource {
+    Scheme::builtin().find_resource("", "v1", plural).unwrap()
 }
 
 fn range(limits: Value) -> Value {
-    filled(
+    defaulted(
         "limitranges",
         json!({ "metadata": { "name": "r" }, "spec": { "limits": limits } }),
     )
@@ -20,11 +20,11 @@ fn range(limits: Value) -> Value {
 
 fn pod(containers: Value, init: Value) -> Value {
     let spec = json!({ "containers": containers, "initContainers": init });
-    filled("pods", json!({ "metadata": { "name": "p" }, "spec": spec }))
+    defaulted("pods", json!({ "metadata": { "name": "p" }, "spec": spec }))
 }
 
-fn found(limits: Value, object: &Value, plural: &str) -> String {
-    check_limits(&range(limits), kind(plural), object)
+fn error_message(limits: Value, object: &Value, plural: &str) -> String {
+    validate_limits(&range(limits), kind(plural), object)
         .err()
         .unwrap_or_default()
 }
@@ -40,7 +40,7 @@ fn containers_get_default_requests_and_limits() {
         json!([{ "name": "web" }, { "name": "log", "resources": { "requests": { "cpu": "1" } } }]),
         json!([{ "name": "first", "resources": { "limits": { "cpu": "1", "memory": "1Gi" } } }]),
     );
-    apply_limits(&range, &mut new);
+    apply_defaults(&range, &mut new);
     let all = json!({
         "requests": { "cpu": "100m", "memory": "512Mi" },
         "limits": { "cpu": "2", "memory": "512Mi" },
@@ -66,7 +66,7 @@ fn a_pod_that_sets_all_resources_is_not_changed() {
         Value::Null,
     );
     let mut after = before.clone();
-    apply_limits(&range, &mut after);
+    apply_defaults(&range, &mut after);
     assert_eq!(after, before);
 }
 
@@ -78,7 +78,7 @@ fn the_limits_annotation_marks_init_containers() {
         json!([{ "name": "web", "resources": full }]),
         json!([{ "name": "first" }]),
     );
-    apply_limits(&range, &mut new);
+    apply_defaults(&range, &mut new);
     assert_eq!(
         new["metadata"]["annotations"][ANNOTATION],
         "LimitRanger plugin set: cpu request for init container first"
@@ -88,13 +88,13 @@ fn the_limits_annotation_marks_init_containers() {
 #[test]
 fn the_total_size_of_defaults_in_a_pod_is_limited() {
     let names = (0..1000).map(|number| (format!("{number:0300}"), json!("1")));
-    let amounts: Value = names.collect();
+    let quantities: Value = names.collect();
     let range = json!({ "spec": { "limits": [
-        { "type": "Container", "default": amounts, "max": amounts },
+        { "type": "Container", "default": quantities, "max": quantities },
     ] } });
     let mut pod = json!({ "spec": { "containers": vec![json!({}); 20_000] } });
-    assert!(check_limits(&range, kind("pods"), &pod).is_err());
-    apply_limits(&range, &mut pod);
+    assert!(validate_limits(&range, kind("pods"), &pod).is_err());
+    apply_defaults(&range, &mut pod);
     let containers = &pod["spec"]["containers"];
     assert!(containers[0]["resources"]["limits"].is_object());
     assert_eq!(containers[19_999], json!({}));
@@ -160,7 +160,10 @@ fn container_resources_must_be_within_the_limit_range() {
             "cpu max limit to request ratio per Container is 2, but no request is specified or request is 0",
         ),
     ] {
-        assert_eq!(found(limits.clone(), &one(resources), "pods"), error);
+        assert_eq!(
+            error_message(limits.clone(), &one(resources), "pods"),
+            error
+        );
     }
 }
 
@@ -173,7 +176,7 @@ fn the_same_error_of_several_containers_is_listed_once() {
     );
     let limits = json!([{ "type": "Container", "max": { "cpu": "1", "memory": "1Gi" } }]);
     assert_eq!(
-        found(limits, &pod, "pods"),
+        error_message(limits, &pod, "pods"),
         "[maximum cpu usage per Container is 1, but limit is 2, \
          maximum memory usage per Container is 1Gi, but limit is 2Gi]"
     );
@@ -186,17 +189,17 @@ fn the_total_resources_of_a_pod_must_be_within_the_limit_range() {
     let two =
         json!([{ "name": "a", "resources": cpu("1") }, { "name": "b", "resources": cpu("1") }]);
     assert_eq!(
-        found(limits.clone(), &pod(two.clone(), json!([])), "pods"),
+        error_message(limits.clone(), &pod(two.clone(), json!([])), "pods"),
         ""
     );
     let first = json!([{ "name": "i", "resources": cpu("3") }]);
     assert_eq!(
-        found(limits.clone(), &pod(two.clone(), first), "pods"),
+        error_message(limits.clone(), &pod(two.clone(), first), "pods"),
         "maximum cpu usage per Pod is 2, but limit is 3"
     );
-    let beside = json!([{ "name": "i", "restartPolicy": "Always", "resources": cpu("500m") }]);
+    let sidecar = json!([{ "name": "i", "restartPolicy": "Always", "resources": cpu("500m") }]);
     assert_eq!(
-        found(limits, &pod(two, beside), "pods"),
+        error_message(limits, &pod(two, sidecar), "pods"),
         "maximum cpu usage per Pod is 2, but limit is 2500m"
     );
 }
@@ -224,7 +227,7 @@ fn the_storage_of_a_claim_must_be_within_the_limit_range() {
         ),
     ] {
         assert_eq!(
-            found(limits.clone(), &claim(storage), "persistentvolumeclaims"),
+            error_message(limits.clone(), &claim(storage), "persistentvolumeclaims"),
             error
         );
     }

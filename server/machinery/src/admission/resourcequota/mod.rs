@@ -1,16 +1,16 @@
-//! Quotas: what each object counts for, which quotas it counts in, and whether there is room for it.
+//! The ResourceQuota admission plugin: usage evaluation, scope matching and enforcement.
 
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use crate::json::{Value, json};
 use crate::resource::list;
-use crate::resource::list::{Amounts, View};
+use crate::resource::list::{Accounting, ResourceList};
 use crate::resource::quantity::Quantity;
-use crate::scheme::kind::Kind;
+use crate::scheme::api_resource::ApiResource;
 
-/// The names under which quotas count pods.
-const OF_PODS: [&str; 11] = [
+/// The quota resource names for pods.
+const POD_RESOURCES: [&str; 11] = [
     "count/pods",
     "cpu",
     "ephemeral-storage",
@@ -24,8 +24,8 @@ const OF_PODS: [&str; 11] = [
     "requests.memory",
 ];
 
-/// If a quota counts one of these, all containers must say how much of it they want.
-const NEEDED: [&str; 6] = [
+/// If a quota tracks one of these, every container must specify it.
+const REQUIRED_RESOURCES: [&str; 6] = [
     "cpu",
     "limits.cpu",
     "limits.memory",
@@ -34,133 +34,137 @@ const NEEDED: [&str; 6] = [
     "requests.memory",
 ];
 
-/// The names under which quotas count services.
-const OF_SERVICES: [&str; 4] = [
+/// The quota resource names for services.
+const SERVICE_RESOURCES: [&str; 4] = [
     "count/services",
     "services",
     "services.loadbalancers",
     "services.nodeports",
 ];
 
-/// The names under which quotas count volume claims, of all storage classes or of one.
-const OF_CLAIMS: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
+/// The quota resource names for PVCs, in total or per storage class.
+const PVC_RESOURCES: [&str; 2] = ["persistentvolumeclaims", "requests.storage"];
 
-/// Stands between a storage class and one of these names.
-const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
+/// Separates a storage class from one of [`PVC_RESOURCES`].
+const STORAGE_CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";
 
 /// Follows the name of a device class.
-const DEVICES: &str = ".deviceclass.resource.k8s.io/devices";
+const DEVICES_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
 
-/// Stands before the name of a device class that pods ask for as a resource.
-const DEVICE_CLASS: &str = "deviceclass.resource.kubernetes.io/";
+/// Precedes the name of a device class that pods request as an extended resource.
+const DEVICE_CLASS_PREFIX: &str = "deviceclass.resource.kubernetes.io/";
 
-/// The most devices that a claim gets if it asks for all.
-const MOST_DEVICES: u32 = 32;
+/// The maximum number of devices that a claim gets with `allocationMode: All`.
+const MAX_ALLOCATED_DEVICES: u32 = 32;
 
-/// Kinds that are also counted by their plural alone.
-const ALIASED: [&str; 4] = [
+/// Resources that are also counted under their name without the `count/` prefix.
+const LEGACY_COUNT_ALIASES: [&str; 4] = [
     "configmaps",
     "replicationcontrollers",
     "resourcequotas",
     "secrets",
 ];
 
-/// Why a quota does not let a request pass.
+/// The reason why a quota rejects a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// There is no room, or the object does not say what it needs. The words that follow `is forbidden: `.
+pub enum QuotaError {
+    /// The quota is exceeded, or the object omits required resources. Holds the message that follows `is forbidden: `.
     Forbidden(String),
-    /// It is not known how much is used. The caller must make a new status with [`recount`] and ask again. The text is
-    /// upstream's error.
-    Uncounted(String),
+    /// The current usage is unknown. The caller must call [`calculate_status`] and retry. Holds upstream's message.
+    StatusUnknown(String),
 }
 
-/// How objects of a kind are counted.
+/// Determines how the usage of a resource is calculated.
 #[derive(Clone, Copy, Debug)]
-enum Counting<'a> {
-    Nothing,
+enum Evaluator<'a> {
+    Ignored,
     Pods,
     Services,
     VolumeClaims,
-    DeviceClaims,
-    /// Only how many there are.
-    Number(&'a Kind),
+    ResourceClaims,
+    /// Counts only the number of objects.
+    ObjectCount(&'a ApiResource),
 }
 
-impl<'a> Counting<'a> {
-    fn of(kind: &'a Kind) -> Self {
-        // Objects that are not stored are not counted, and neither are events.
-        if !kind.namespaced || !kind.is_stored() {
-            return Self::Nothing;
+impl<'a> Evaluator<'a> {
+    fn new(resource: &'a ApiResource) -> Self {
+        // Virtual resources and events are not subject to quota.
+        if !resource.namespaced || !resource.is_stored() {
+            return Self::Ignored;
         }
-        match (kind.group.as_str(), kind.plural.as_str()) {
-            ("" | "events.k8s.io", "events") => Self::Nothing,
+        match (resource.group.as_str(), resource.plural.as_str()) {
+            ("" | "events.k8s.io", "events") => Self::Ignored,
             ("", "pods") => Self::Pods,
             ("", "services") => Self::Services,
             ("", "persistentvolumeclaims") => Self::VolumeClaims,
-            ("resource.k8s.io", "resourceclaims") => Self::DeviceClaims,
-            _ => Self::Number(kind),
+            ("resource.k8s.io", "resourceclaims") => Self::ResourceClaims,
+            _ => Self::ObjectCount(resource),
         }
     }
 
-    /// Whether objects may count for a name.
-    fn has(self, name: &str) -> bool {
+    /// Returns whether objects can contribute to the quota resource `name`.
+    fn matches_resource(self, name: &str) -> bool {
         match self {
-            Self::Nothing => false,
+            Self::Ignored => false,
             Self::Pods => {
-                OF_PODS.contains(&name)
+                POD_RESOURCES.contains(&name)
                     || name.starts_with("hugepages-")
                     || name.starts_with("requests.hugepages-")
                     || name.strip_prefix("requests.").is_some_and(|resource| {
-                        !is_native(name) || resource.starts_with(DEVICE_CLASS)
+                        !is_native(name) || resource.starts_with(DEVICE_CLASS_PREFIX)
                     })
             }
-            Self::Services => OF_SERVICES.contains(&name),
+            Self::Services => SERVICE_RESOURCES.contains(&name),
             Self::VolumeClaims => {
-                let of_class = name.split_once(STORAGE_CLASS).map(|(_, rest)| rest);
+                let class_resource = name.split_once(STORAGE_CLASS_INFIX).map(|(_, rest)| rest);
                 name == "count/persistentvolumeclaims"
-                    || OF_CLAIMS.contains(&name)
-                    || of_class.is_some_and(|rest| OF_CLAIMS.contains(&rest))
+                    || PVC_RESOURCES.contains(&name)
+                    || class_resource.is_some_and(|rest| PVC_RESOURCES.contains(&rest))
             }
-            Self::DeviceClaims => {
-                name == "count/resourceclaims.resource.k8s.io" || name.ends_with(DEVICES)
+            Self::ResourceClaims => {
+                name == "count/resourceclaims.resource.k8s.io" || name.ends_with(DEVICES_SUFFIX)
             }
-            Self::Number(kind) => name == number_name(kind) || alias(kind) == Some(name),
+            Self::ObjectCount(kind) => name == object_count_name(kind) || alias(kind) == Some(name),
         }
     }
 }
 
-/// `count/deployments.apps`.
-fn number_name(kind: &Kind) -> String {
-    match kind.group.as_str() {
-        "" => format!("count/{}", kind.plural),
-        group => format!("count/{}.{group}", kind.plural),
+/// Returns a name such as `count/deployments.apps`.
+fn object_count_name(resource: &ApiResource) -> String {
+    match resource.group.as_str() {
+        "" => format!("count/{}", resource.plural),
+        group => format!("count/{}.{group}", resource.plural),
     }
 }
 
-fn alias(kind: &Kind) -> Option<&str> {
-    (kind.group.is_empty() && ALIASED.contains(&kind.plural.as_str())).then_some(&kind.plural)
+fn alias(resource: &ApiResource) -> Option<&str> {
+    (resource.group.is_empty() && LEGACY_COUNT_ALIASES.contains(&resource.plural.as_str()))
+        .then_some(&resource.plural)
 }
 
-/// Whether a resource is Kubernetes' own: its name has no domain, or Kubernetes' domain.
+/// Returns whether a resource name has no domain or is in the `kubernetes.io` domain.
 fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-/// What an object counts for: all names that quotas may use for it, with amounts.
+/// Returns the usage of an object for every quota resource name that applies to it.
 ///
-/// A finished pod counts only as an object. A pod whose grace period has ended counts until it is gone, because there
-/// is no clock here. Devices that pods get through extended resources are counted by what the pods ask for.
-pub fn usage(kind: &Kind, object: &Value) -> BTreeMap<String, Quantity> {
-    let one = || Quantity::count(1);
-    match Counting::of(kind) {
-        Counting::Nothing => Amounts::new(),
-        Counting::Pods => pod_usage(object),
-        Counting::Services => service_usage(object),
-        Counting::VolumeClaims => claim_usage(object),
-        Counting::DeviceClaims => device_usage(object),
-        Counting::Number(kind) => {
-            let names = [Some(number_name(kind)), alias(kind).map(str::to_owned)];
+/// A terminal pod contributes only to the object count. A pod whose grace period has expired counts until it is
+/// removed, because this crate has no clock. Devices allocated through extended resources are counted by the pod's
+/// requests.
+pub fn usage(resource: &ApiResource, object: &Value) -> BTreeMap<String, Quantity> {
+    let one = || Quantity::from_units(1);
+    match Evaluator::new(resource) {
+        Evaluator::Ignored => ResourceList::new(),
+        Evaluator::Pods => pod_usage(object),
+        Evaluator::Services => service_usage(object),
+        Evaluator::VolumeClaims => claim_usage(object),
+        Evaluator::ResourceClaims => device_usage(object),
+        Evaluator::ObjectCount(resource) => {
+            let names = [
+                Some(object_count_name(resource)),
+                alias(resource).map(str::to_owned),
+            ];
             names
                 .into_iter()
                 .flatten()
@@ -170,23 +174,23 @@ pub fn usage(kind: &Kind, object: &Value) -> BTreeMap<String, Quantity> {
     }
 }
 
-fn pod_usage(pod: &Value) -> Amounts {
-    let mut usage = Amounts::from([("count/pods".to_owned(), Quantity::count(1))]);
+fn pod_usage(pod: &Value) -> ResourceList {
+    let mut usage = ResourceList::from([("count/pods".to_owned(), Quantity::from_units(1))]);
     if matches!(
         pod["status"]["phase"].as_str(),
         Some("Failed" | "Succeeded")
     ) {
         return usage;
     }
-    let requests = list::of_pod(pod, "requests", View::Held);
-    let limits = list::of_pod(pod, "limits", View::Held);
+    let requests = list::pod_totals(pod, "requests", Accounting::Allocated);
+    let limits = list::pod_totals(pod, "limits", Accounting::Allocated);
     usage.extend(compute_usage(&requests, &limits));
     usage
 }
 
-/// What requests and limits count for.
-fn compute_usage(requests: &Amounts, limits: &Amounts) -> Amounts {
-    let mut usage = Amounts::from([("pods".to_owned(), Quantity::count(1))]);
+/// Returns the usage for a set of requests and limits.
+fn compute_usage(requests: &ResourceList, limits: &ResourceList) -> ResourceList {
+    let mut usage = ResourceList::from([("pods".to_owned(), Quantity::from_units(1))]);
     for name in ["cpu", "ephemeral-storage", "memory"] {
         if let Some(request) = requests.get(name) {
             usage.insert(name.to_owned(), request.clone());
@@ -202,98 +206,101 @@ fn compute_usage(requests: &Amounts, limits: &Amounts) -> Amounts {
             usage.insert(name.clone(), request.clone());
         }
         let is_extended = !is_native(name) && !name.starts_with("requests.");
-        if is_huge || is_extended || name.starts_with(DEVICE_CLASS) {
+        if is_huge || is_extended || name.starts_with(DEVICE_CLASS_PREFIX) {
             usage.insert(format!("requests.{name}"), request.clone());
         }
     }
     usage
 }
 
-fn service_usage(service: &Value) -> Amounts {
+fn service_usage(service: &Value) -> ResourceList {
     let spec = &service["spec"];
     let ports = spec["ports"].as_array().map_or(&[][..], Vec::as_slice);
-    let with_nodes = ports
+    let with_node_ports = ports
         .iter()
         .filter(|port| port["nodePort"].as_i64().unwrap_or_default() != 0);
-    let (balancers, nodes) = match spec["type"].as_str() {
+    let (load_balancers, node_ports) = match spec["type"].as_str() {
         Some("NodePort") => (0, ports.len()),
-        // Without allocated node ports, only ports with a number from the client count.
+        // If node ports are not allocated automatically, only those specified by the client count.
         Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] == false => {
-            (1, with_nodes.count())
+            (1, with_node_ports.count())
         }
         Some("LoadBalancer") => (1, ports.len()),
         _ => (0, 0),
     };
-    let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
-    let counts = [1, 1, balancers, nodes];
-    let counts = OF_SERVICES.iter().zip(counts);
+    let node_ports = u32::try_from(node_ports).unwrap_or(u32::MAX);
+    let counts = [1, 1, load_balancers, node_ports];
+    let counts = SERVICE_RESOURCES.iter().zip(counts);
     counts
-        .map(|(name, number)| ((*name).to_owned(), Quantity::count(number)))
+        .map(|(name, number)| ((*name).to_owned(), Quantity::from_units(number)))
         .collect()
 }
 
-fn claim_usage(claim: &Value) -> Amounts {
+fn claim_usage(claim: &Value) -> ResourceList {
     let spec = &claim["spec"];
-    let one = || Quantity::count(1);
-    let mut usage = Amounts::from([
+    let one = || Quantity::from_units(1);
+    let mut usage = ResourceList::from([
         ("count/persistentvolumeclaims".to_owned(), one()),
         ("persistentvolumeclaims".to_owned(), one()),
     ]);
-    let storage = |list: &Value| Quantity::of(list.get("storage")?).ok();
+    let storage = |list: &Value| Quantity::from_value(list.get("storage")?).ok();
     let requested = storage(&spec["resources"]["requests"]).map(Quantity::rounded_to_units);
     let allocated = storage(&claim["status"]["allocatedResources"]);
     let held = requested.map(|requested| match allocated {
         Some(allocated) if allocated > requested => allocated.rounded_to_units(),
         _ => requested,
     });
-    // If there is an annotation, it counts instead of the field.
+    // The annotation takes precedence over the field.
     let annotations = &claim["metadata"]["annotations"];
     let class = annotations["volume.beta.kubernetes.io/storage-class"].as_str();
     let class = class
         .or_else(|| spec["storageClassName"].as_str())
         .unwrap_or_default();
-    let of_class = |name: &str| format!("{class}{STORAGE_CLASS}{name}");
+    let class_resource = |name: &str| format!("{class}{STORAGE_CLASS_INFIX}{name}");
     if !class.is_empty() {
-        usage.insert(of_class("persistentvolumeclaims"), one());
+        usage.insert(class_resource("persistentvolumeclaims"), one());
     }
     if let Some(held) = held {
         if !class.is_empty() {
-            usage.insert(of_class("requests.storage"), held.clone());
+            usage.insert(class_resource("requests.storage"), held.clone());
         }
         usage.insert("requests.storage".to_owned(), held);
     }
     usage
 }
 
-fn device_usage(claim: &Value) -> Amounts {
+fn device_usage(claim: &Value) -> ResourceList {
     let name = "count/resourceclaims.resource.k8s.io".to_owned();
-    let mut usage = Amounts::from([(name, Quantity::count(1))]);
-    let of = |request: &Value| {
+    let mut usage = ResourceList::from([(name, Quantity::from_units(1))]);
+    let usage_of = |request: &Value| {
         let class = request["deviceClassName"].as_str().unwrap_or_default();
         let number = match request["allocationMode"].as_str() {
             Some("ExactCount") => {
                 let count = request["count"].as_u64().unwrap_or_default();
                 u32::try_from(count).unwrap_or(u32::MAX)
             }
-            Some("All") => MOST_DEVICES,
+            Some("All") => MAX_ALLOCATED_DEVICES,
             _ => 0,
         };
-        Amounts::from([(format!("{class}{DEVICES}"), Quantity::count(number))])
+        ResourceList::from([(
+            format!("{class}{DEVICES_SUFFIX}"),
+            Quantity::from_units(number),
+        )])
     };
     let requests = claim["spec"]["devices"]["requests"].as_array();
     for request in requests.into_iter().flatten() {
         match request["firstAvailable"].as_array() {
-            // It is not known yet which choice it will be, so the most of each class counts.
+            // The selected subrequest is not known yet, so charge the maximum for each class.
             Some(choices) if !choices.is_empty() => {
-                let mut most = Amounts::new();
+                let mut max = ResourceList::new();
                 for choice in choices {
-                    list::raise(&mut most, &of(choice));
+                    list::merge_max(&mut max, &usage_of(choice));
                 }
-                most.retain(|_, amount| !amount.is_zero());
-                list::add(&mut usage, &most);
+                max.retain(|_, quantity| !quantity.is_zero());
+                list::add(&mut usage, &max);
             }
             _ if request["exactly"].is_object() => {
-                list::add(&mut usage, &of(&request["exactly"]));
+                list::add(&mut usage, &usage_of(&request["exactly"]));
             }
             _ => {}
         }
@@ -301,30 +308,33 @@ fn device_usage(claim: &Value) -> Amounts {
     usage
 }
 
-/// The names in a quota that objects of a kind may count for.
-fn counted_names<'a>(quota: &'a Value, kind: &'a Kind) -> impl Iterator<Item = &'a str> {
+/// Returns the resource names in a quota that objects of `kind` can contribute to.
+fn matching_resources<'a>(
+    quota: &'a Value,
+    resource: &'a ApiResource,
+) -> impl Iterator<Item = &'a str> {
     let hard = quota["spec"]["hard"].as_object();
-    let counting = Counting::of(kind);
+    let evaluator = Evaluator::new(resource);
     let names = hard.into_iter().flatten().map(|(name, _)| name.as_str());
-    names.filter(move |name| counting.has(name))
+    names.filter(move |name| evaluator.matches_resource(name))
 }
 
-/// Whether objects of a kind may count in a quota at all. This looks at names only, not at scopes.
-pub fn counts(quota: &Value, kind: &Kind) -> bool {
-    counted_names(quota, kind).next().is_some()
+/// Returns whether a quota tracks objects of `kind`. Considers only resource names, not scopes.
+pub fn tracks(quota: &Value, resource: &ApiResource) -> bool {
+    matching_resources(quota, resource).next().is_some()
 }
 
-/// Whether an object counts in a quota: for at least one of its names, and in all of its scopes.
-pub fn matches(quota: &Value, kind: &Kind, object: &Value) -> bool {
-    counts(quota, kind) && is_in_scopes(quota, kind, object)
+/// Returns whether an object matches at least one resource name and all scopes of a quota.
+pub fn matches(quota: &Value, resource: &ApiResource, object: &Value) -> bool {
+    tracks(quota, resource) && is_in_scopes(quota, resource, object)
 }
 
-fn is_in_scopes(quota: &Value, kind: &Kind, object: &Value) -> bool {
+fn is_in_scopes(quota: &Value, resource: &ApiResource, object: &Value) -> bool {
     let spec = &quota["spec"];
-    let counting = Counting::of(kind);
-    let is_in = |scope: &str, operator: &str, values: &Value| match counting {
-        Counting::Pods => is_pod_in_scope(object, scope, operator, values),
-        Counting::VolumeClaims if scope == "VolumeAttributesClass" => {
+    let evaluator = Evaluator::new(resource);
+    let is_in = |scope: &str, operator: &str, values: &Value| match evaluator {
+        Evaluator::Pods => is_pod_in_scope(object, scope, operator, values),
+        Evaluator::VolumeClaims if scope == "VolumeAttributesClass" => {
             let classes = attribute_classes(object);
             match operator {
                 "Exists" => !classes.is_empty(),
@@ -338,15 +348,18 @@ fn is_in_scopes(quota: &Value, kind: &Kind, object: &Value) -> bool {
     };
     let mut scopes = distinct(&spec["scopes"]);
     let mut selectors = distinct(&spec["scopeSelector"]["matchExpressions"]);
-    let text = |value: &'_ Value| value.as_str().unwrap_or_default().to_owned();
-    scopes.all(|scope| is_in(&text(scope), "Exists", &Value::Null))
+    let string = |value: &'_ Value| value.as_str().unwrap_or_default().to_owned();
+    scopes.all(|scope| is_in(&string(scope), "Exists", &Value::Null))
         && selectors.all(|selector| {
-            let (scope, operator) = (text(&selector["scopeName"]), text(&selector["operator"]));
+            let (scope, operator) = (
+                string(&selector["scopeName"]),
+                string(&selector["operator"]),
+            );
             is_in(&scope, &operator, &selector["values"])
         })
 }
 
-/// Each item of a list only once: the check of a scope may look at all containers of a pod.
+/// Deduplicates a list, because matching a scope may scan all containers of a pod.
 fn distinct(list: &Value) -> impl Iterator<Item = &Value> {
     let mut known = HashSet::new();
     let items = list.as_array().into_iter().flatten();
@@ -363,12 +376,12 @@ fn is_pod_in_scope(pod: &Value, scope: &str, operator: &str, values: &Value) -> 
             let class = pod["spec"]["priorityClassName"].as_str();
             selects(operator, values, class.filter(|class| !class.is_empty()))
         }
-        "CrossNamespacePodAffinity" => looks_across_namespaces(pod),
+        "CrossNamespacePodAffinity" => uses_cross_namespace_affinity(pod),
         _ => false,
     }
 }
 
-/// Whether a selector selects a value. `None` means that there is no value.
+/// Returns whether a scope selector matches a value, which may be absent.
 fn selects(operator: &str, values: &Value, value: Option<&str>) -> bool {
     let mut values = values.as_array().into_iter().flatten();
     let is_listed = value.is_some_and(|value| values.any(|one| one == value));
@@ -381,7 +394,7 @@ fn selects(operator: &str, values: &Value, value: Option<&str>) -> bool {
     }
 }
 
-/// Whether a pod has a deadline after which it ends.
+/// Returns whether a pod has an active deadline.
 fn is_terminating(pod: &Value) -> bool {
     let seconds = pod["spec"]["activeDeadlineSeconds"].as_i64();
     seconds.is_some_and(|seconds| seconds >= 0)
@@ -394,8 +407,8 @@ fn is_best_effort(pod: &Value) -> bool {
     }
 }
 
-/// Whether it depends on pods of other namespaces where a pod may run.
-fn looks_across_namespaces(pod: &Value) -> bool {
+/// Returns whether a pod has affinity terms that refer to other namespaces.
+fn uses_cross_namespace_affinity(pod: &Value) -> bool {
     let affinity = &pod["spec"]["affinity"];
     let terms = |side: &str, list: &str, inner: &str| {
         let terms = affinity[side][list].as_array().into_iter().flatten();
@@ -413,7 +426,7 @@ fn looks_across_namespaces(pod: &Value) -> bool {
     sides.any(|side| terms(side, required, "") || terms(side, preferred, "/podAffinityTerm"))
 }
 
-/// The volume attributes classes that a claim has, is getting, or asks for.
+/// Returns the desired, current and target VolumeAttributesClass of a PVC.
 fn attribute_classes(claim: &Value) -> BTreeSet<&str> {
     let status = &claim["status"];
     let classes = [
@@ -425,65 +438,67 @@ fn attribute_classes(claim: &Value) -> BTreeSet<&str> {
     classes.filter(|class| !class.is_empty()).collect()
 }
 
-/// Checks whether a quota allows a request. `old` is the object before an update, or `None` for a create. Ask this for
-/// creates and updates, and for the subresource `resize` of pods, but for no other subresource.
+/// Checks a request against a quota. `old` is the object before an update, or `None` for a create. Call it for creates,
+/// updates and the `resize` subresource of pods, but for no other subresource.
 ///
-/// Returns the quota with what is used afterwards, to be stored before the request is carried out, or `None` if that
-/// does not change. What a delete or an update frees is not given back here: [`recount`] does that.
+/// Returns the quota with its new usage, which must be stored before the request is executed, or `None` if the usage is
+/// unchanged. Usage freed by a delete or update is released by [`calculate_status`], not here.
 ///
 /// # Errors
 ///
-/// If there is no room, or if what is used is not known.
+/// Fails if the quota would be exceeded or its usage is unknown.
 pub fn admit(
     quota: &Value,
-    kind: &Kind,
+    resource: &ApiResource,
     old: Option<&Value>,
     new: &Value,
-) -> Result<Option<Value>, Refusal> {
-    let counting = Counting::of(kind);
-    if !old.is_none_or(|old| may_change(counting, kind, old, new)) || !matches(quota, kind, new) {
+) -> Result<Option<Value>, QuotaError> {
+    let evaluator = Evaluator::new(resource);
+    if !old.is_none_or(|old| may_increase_usage(evaluator, resource, old, new))
+        || !matches(quota, resource, new)
+    {
         return Ok(None);
     }
     let quota_name = quota["metadata"]["name"].as_str().unwrap_or_default();
-    let names: BTreeSet<&str> = counted_names(quota, kind).collect();
-    if matches!(counting, Counting::Pods)
-        && let Some(missing) = missing_of_pod(&names, new)
+    let names: BTreeSet<&str> = matching_resources(quota, resource).collect();
+    if matches!(evaluator, Evaluator::Pods)
+        && let Some(missing) = missing_requirements(&names, new)
     {
-        let text = format!("failed quota: {quota_name}: {missing}");
-        return Err(Refusal::Forbidden(text));
+        let message = format!("failed quota: {quota_name}: {missing}");
+        return Err(QuotaError::Forbidden(message));
     }
-    let mut used = list::read(&quota["status"]["used"]);
+    let mut used = list::from_value(&quota["status"]["used"]);
     if names.iter().any(|name| !used.contains_key(*name)) {
         let names: Vec<&str> = names.into_iter().collect();
-        let text = format!(
+        let message = format!(
             "status unknown for quota: {quota_name}, resources: {}",
             names.join(",")
         );
-        return Err(Refusal::Uncounted(text));
+        return Err(QuotaError::StatusUnknown(message));
     }
 
-    let mut requested = usage(kind, new);
+    let mut requested = usage(resource, new);
     let negative: Vec<&str> = requested
         .iter()
-        .filter_map(|(name, amount)| amount.is_negative().then_some(name.as_str()))
+        .filter_map(|(name, quantity)| quantity.is_negative().then_some(name.as_str()))
         .collect();
     if !negative.is_empty() {
-        let text = format!(
+        let message = format!(
             "quota usage is negative for resource(s): {}",
             negative.join(",")
         );
-        return Err(Refusal::Forbidden(text));
+        return Err(QuotaError::Forbidden(message));
     }
-    if let Some(old) = old.filter(|old| matches(quota, kind, old)) {
-        let before = usage(kind, old);
-        for (name, amount) in &mut requested {
+    if let Some(old) = old.filter(|old| matches(quota, resource, old)) {
+        let before = usage(resource, old);
+        for (name, quantity) in &mut requested {
             if let Some(before) = before.get(name) {
-                *amount = amount.minus(before);
+                *quantity = quantity.minus(before);
             }
         }
     }
-    let hard = list::read(&quota["spec"]["hard"]);
-    requested.retain(|name, amount| *amount > Quantity::ZERO && hard.contains_key(name));
+    let hard = list::from_value(&quota["spec"]["hard"]);
+    requested.retain(|name, quantity| *quantity > Quantity::ZERO && hard.contains_key(name));
     if requested.is_empty() {
         return Ok(None);
     }
@@ -496,58 +511,67 @@ pub fn admit(
         .filter(|name| used.get(*name) > hard.get(*name))
         .collect();
     if !exceeded.is_empty() {
-        let text = format!(
+        let message = format!(
             "exceeded quota: {quota_name}, requested: {}, used: {}, limited: {}",
-            shown(&requested, &exceeded),
-            shown(&before, &exceeded),
-            shown(&hard, &exceeded)
+            format_resources(&requested, &exceeded),
+            format_resources(&before, &exceeded),
+            format_resources(&hard, &exceeded)
         );
-        return Err(Refusal::Forbidden(text));
+        return Err(QuotaError::Forbidden(message));
     }
     let mut changed = quota.clone();
-    changed["status"]["hard"] = list::write(&hard);
-    changed["status"]["used"] = list::write(&used);
+    changed["status"]["hard"] = list::to_value(&hard);
+    changed["status"]["used"] = list::to_value(&used);
     Ok(Some(changed))
 }
 
-/// Whether an update may need more than before. For pods, only changes of resources and of the deadline count, so that
-/// pods that are older than a quota can still be changed.
-fn may_change(counting: Counting<'_>, kind: &Kind, old: &Value, new: &Value) -> bool {
-    match counting {
-        Counting::Nothing | Counting::Number(_) => false,
-        Counting::Pods => {
-            is_terminating(old) != is_terminating(new) || usage(kind, old) != usage(kind, new)
+/// Returns whether an update can increase usage. For pods, only changes to resources and the deadline are considered,
+/// so that pods which predate a quota can still be updated.
+fn may_increase_usage(
+    evaluator: Evaluator<'_>,
+    resource: &ApiResource,
+    old: &Value,
+    new: &Value,
+) -> bool {
+    match evaluator {
+        Evaluator::Ignored | Evaluator::ObjectCount(_) => false,
+        Evaluator::Pods => {
+            is_terminating(old) != is_terminating(new)
+                || usage(resource, old) != usage(resource, new)
         }
-        Counting::Services | Counting::VolumeClaims | Counting::DeviceClaims => true,
+        Evaluator::Services | Evaluator::VolumeClaims | Evaluator::ResourceClaims => true,
     }
 }
 
-/// `pods=1,requests.cpu=2` of some names.
-fn shown(list: &Amounts, names: &BTreeSet<&str>) -> String {
+/// Formats the given resources as `pods=1,requests.cpu=2`.
+fn format_resources(list: &ResourceList, names: &BTreeSet<&str>) -> String {
     let parts: Vec<String> = list
         .iter()
         .filter(|(name, _)| names.contains(name.as_str()))
-        .map(|(name, amount)| format!("{name}={amount}"))
+        .map(|(name, quantity)| format!("{name}={quantity}"))
         .collect();
     parts.join(",")
 }
 
-/// The amounts that the containers of a pod must name, but do not.
-fn missing_of_pod(names: &BTreeSet<&str>, pod: &Value) -> Option<String> {
+/// Returns a message that lists the required resources that a pod's containers do not specify.
+fn missing_requirements(names: &BTreeSet<&str>, pod: &Value) -> Option<String> {
     let spec = &pod["spec"];
-    if list::has_own(spec) {
+    if list::has_pod_level_resources(spec) {
         return None;
     }
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     let lists = ["containers", "initContainers"].map(|list| spec[list].as_array());
     for container in lists.into_iter().flatten().flatten() {
         let resources = &container["resources"];
-        let said = compute_usage(
-            &list::read(&resources["requests"]),
-            &list::read(&resources["limits"]),
+        let specified = compute_usage(
+            &list::from_value(&resources["requests"]),
+            &list::from_value(&resources["limits"]),
         );
-        for name in names.iter().filter(|name| NEEDED.contains(*name)) {
-            if !said.contains_key(*name) {
+        for name in names
+            .iter()
+            .filter(|name| REQUIRED_RESOURCES.contains(*name))
+        {
+            if !specified.contains_key(*name) {
                 let container = container["name"].as_str().unwrap_or_default();
                 missing.entry(name).or_default().insert(container);
             }
@@ -563,26 +587,28 @@ fn missing_of_pod(names: &BTreeSet<&str>, pod: &Value) -> Option<String> {
     (!parts.is_empty()).then(|| format!("must specify {}", parts.join("; ")))
 }
 
-/// The status of a quota, made from all objects of its namespace: `hard` and `used`. Names that nothing can count for
-/// are not in `used`.
-pub fn recount<'a>(
+/// Calculates the status (`hard` and `used`) of a quota from all objects in its namespace. Resource names that no
+/// evaluator knows are omitted from `used`.
+pub fn calculate_status<'a>(
     quota: &Value,
-    objects: impl Iterator<Item = (&'a Kind, impl Borrow<Value>)>,
+    objects: impl Iterator<Item = (&'a ApiResource, impl Borrow<Value>)>,
 ) -> Value {
-    let hard = list::read(&quota["spec"]["hard"]);
+    let hard = list::from_value(&quota["spec"]["hard"]);
     let known = [
-        Counting::Pods,
-        Counting::Services,
-        Counting::VolumeClaims,
-        Counting::DeviceClaims,
+        Evaluator::Pods,
+        Evaluator::Services,
+        Evaluator::VolumeClaims,
+        Evaluator::ResourceClaims,
     ];
     let is_known = |name: &str| {
         name.starts_with("count/")
-            || ALIASED.contains(&name)
-            || known.iter().any(|counting| counting.has(name))
+            || LEGACY_COUNT_ALIASES.contains(&name)
+            || known
+                .iter()
+                .any(|evaluator| evaluator.matches_resource(name))
     };
     let names = hard.keys().filter(|name| is_known(name));
-    let mut used: Amounts = names.map(|name| (name.clone(), Quantity::ZERO)).collect();
+    let mut used: ResourceList = names.map(|name| (name.clone(), Quantity::ZERO)).collect();
     for (kind, object) in objects {
         let object = object.borrow();
         if matches(quota, kind, object) {
@@ -591,7 +617,7 @@ pub fn recount<'a>(
             list::add(&mut used, &usage);
         }
     }
-    json!({ "hard": list::write(&hard), "used": list::write(&used) })
+    json!({ "hard": list::to_value(&hard), "used": list::to_value(&used) })
 }
 
 #[cfg(test)]

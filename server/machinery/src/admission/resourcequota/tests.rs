@@ -1,17 +1,19 @@
 use super::*;
-use crate::scheme::kind::Kinds;
+use crate::scheme::api_resource::Scheme;
 
-fn kind(group: &str, plural: &str) -> &'static Kind {
-    Kinds::builtin().at(group, "v1", plural).unwrap()
+fn kind(group: &str, plural: &str) -> &'static ApiResource {
+    Scheme::builtin()
+        .find_resource(group, "v1", plural)
+        .unwrap()
 }
 
-fn pods() -> &'static Kind {
+fn pods() -> &'static ApiResource {
     kind("", "pods")
 }
 
 fn pod(spec: Value) -> Value {
     let mut object = json!({ "metadata": { "name": "p" }, "spec": spec });
-    crate::scheme::defaulting::fill(pods(), &mut object);
+    crate::scheme::defaulting::set_defaults(pods(), &mut object);
     object
 }
 
@@ -38,12 +40,12 @@ fn scoped(spec: Value) -> Value {
     quota
 }
 
-fn forbidden(text: &str) -> Result<Option<Value>, Refusal> {
-    Err(Refusal::Forbidden(text.to_owned()))
+fn forbidden(message: &str) -> Result<Option<Value>, QuotaError> {
+    Err(QuotaError::Forbidden(message.to_owned()))
 }
 
 #[test]
-fn objects_are_counted_by_their_kind() {
+fn objects_are_counted_per_resource() {
     for (group, plural, counted) in [
         (
             "",
@@ -65,7 +67,7 @@ fn objects_are_counted_by_their_kind() {
         ("", "nodes", json!({})),
     ] {
         let usage = usage(kind(group, plural), &json!({}));
-        assert_eq!(list::write(&usage), counted, "{plural}");
+        assert_eq!(list::to_value(&usage), counted, "{plural}");
     }
 }
 
@@ -86,7 +88,7 @@ fn a_quota_counts_the_requests_and_limits_of_pods() {
         ],
     }));
     assert_eq!(
-        list::write(&usage(pods(), &object)),
+        list::to_value(&usage(pods(), &object)),
         json!({
             "count/pods": "1",
             "pods": "1",
@@ -104,7 +106,7 @@ fn a_quota_counts_the_requests_and_limits_of_pods() {
         let mut done = object.clone();
         done["status"] = json!({ "phase": phase });
         assert_eq!(
-            list::write(&usage(pods(), &done)),
+            list::to_value(&usage(pods(), &done)),
             json!({ "count/pods": "1" })
         );
     }
@@ -128,7 +130,7 @@ fn a_quota_counts_the_allocated_and_pod_level_resources_of_pods() {
 #[test]
 fn a_quota_counts_the_node_ports_and_load_balancers_of_services() {
     let ports = json!([{ "port": 80 }, { "port": 81, "nodePort": 30000 }]);
-    for (spec, nodes, balancers) in [
+    for (spec, node_ports, load_balancers) in [
         (json!({ "type": "ClusterIP", "ports": ports }), "0", "0"),
         (json!({ "type": "NodePort", "ports": ports }), "2", "0"),
         (json!({ "type": "LoadBalancer", "ports": ports }), "2", "1"),
@@ -141,11 +143,11 @@ fn a_quota_counts_the_node_ports_and_load_balancers_of_services() {
         let counted = json!({
             "count/services": "1",
             "services": "1",
-            "services.loadbalancers": balancers,
-            "services.nodeports": nodes,
+            "services.loadbalancers": load_balancers,
+            "services.nodeports": node_ports,
         });
         let usage = usage(kind("", "services"), &json!({ "spec": spec }));
-        assert_eq!(list::write(&usage), counted);
+        assert_eq!(list::to_value(&usage), counted);
     }
 }
 
@@ -156,7 +158,7 @@ fn a_quota_counts_claims_by_size_and_class() {
         "status": { "allocatedResources": { "storage": "2Gi" } },
     });
     assert_eq!(
-        list::write(&usage(kind("", "persistentvolumeclaims"), &claim)),
+        list::to_value(&usage(kind("", "persistentvolumeclaims"), &claim)),
         json!({
             "count/persistentvolumeclaims": "1",
             "persistentvolumeclaims": "1",
@@ -174,7 +176,7 @@ fn a_quota_counts_claims_by_size_and_class() {
         ] },
     ] } } });
     assert_eq!(
-        list::write(&usage(kind("resource.k8s.io", "resourceclaims"), &devices)),
+        list::to_value(&usage(kind("resource.k8s.io", "resourceclaims"), &devices)),
         json!({
             "count/resourceclaims.resource.k8s.io": "1",
             "a.deviceclass.resource.k8s.io/devices": "5",
@@ -184,7 +186,7 @@ fn a_quota_counts_claims_by_size_and_class() {
 }
 
 #[test]
-fn the_names_in_a_quota_decide_which_kinds_it_counts() {
+fn hard_limits_determine_the_tracked_resources() {
     for (name, group, plural, is_counted) in [
         ("pods", "", "pods", true),
         ("requests.x.com/gpu", "", "pods", true),
@@ -210,7 +212,7 @@ fn the_names_in_a_quota_decide_which_kinds_it_counts() {
     ] {
         let quota = quota(json!({ name: "1" }), json!({}));
         assert_eq!(
-            counts(&quota, kind(group, plural)),
+            tracks(&quota, kind(group, plural)),
             is_counted,
             "{name} {plural}"
         );
@@ -220,13 +222,13 @@ fn the_names_in_a_quota_decide_which_kinds_it_counts() {
 #[test]
 fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
     let plain = web(json!({}));
-    let eager = web(json!({ "requests": { "cpu": "1" } }));
-    let mut ending = plain.clone();
-    ending["spec"]["activeDeadlineSeconds"] = json!(5);
-    let mut important = plain.clone();
-    important["spec"]["priorityClassName"] = json!("high");
-    let mut near = plain.clone();
-    near["spec"]["affinity"] = json!({ "podAntiAffinity": {
+    let burstable = web(json!({ "requests": { "cpu": "1" } }));
+    let mut terminating = plain.clone();
+    terminating["spec"]["activeDeadlineSeconds"] = json!(5);
+    let mut high_priority = plain.clone();
+    high_priority["spec"]["priorityClassName"] = json!("high");
+    let mut cross_namespace = plain.clone();
+    cross_namespace["spec"]["affinity"] = json!({ "podAntiAffinity": {
         "preferredDuringSchedulingIgnoredDuringExecution": [
             { "weight": 1, "podAffinityTerm": { "topologyKey": "a", "namespaces": ["b"] } },
         ],
@@ -239,9 +241,21 @@ fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
     for (quota, object, does_match) in [
         (scoped(json!({})), &plain, true),
         (scoped(json!({ "scopes": ["BestEffort"] })), &plain, true),
-        (scoped(json!({ "scopes": ["BestEffort"] })), &eager, false),
-        (scoped(json!({ "scopes": ["NotBestEffort"] })), &eager, true),
-        (scoped(json!({ "scopes": ["Terminating"] })), &ending, true),
+        (
+            scoped(json!({ "scopes": ["BestEffort"] })),
+            &burstable,
+            false,
+        ),
+        (
+            scoped(json!({ "scopes": ["NotBestEffort"] })),
+            &burstable,
+            true,
+        ),
+        (
+            scoped(json!({ "scopes": ["Terminating"] })),
+            &terminating,
+            true,
+        ),
         (scoped(json!({ "scopes": ["Terminating"] })), &plain, false),
         (
             scoped(json!({ "scopes": ["NotTerminating", "BestEffort"] })),
@@ -250,12 +264,12 @@ fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
         ),
         (
             scoped(json!({ "scopes": ["NotTerminating", "BestEffort"] })),
-            &eager,
+            &burstable,
             false,
         ),
         (
             scoped(json!({ "scopes": ["PriorityClass"] })),
-            &important,
+            &high_priority,
             true,
         ),
         (
@@ -265,7 +279,7 @@ fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
         ),
         (
             scoped(json!({ "scopes": ["CrossNamespacePodAffinity"] })),
-            &near,
+            &cross_namespace,
             true,
         ),
         (
@@ -273,12 +287,12 @@ fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
             &plain,
             false,
         ),
-        (class("In", json!(["high"])), &important, true),
-        (class("In", json!(["low"])), &important, false),
+        (class("In", json!(["high"])), &high_priority, true),
+        (class("In", json!(["low"])), &high_priority, false),
         (class("In", json!(["low"])), &plain, false),
         (class("NotIn", json!(["low"])), &plain, true),
         (class("DoesNotExist", json!([])), &plain, true),
-        (class("Exists", json!([])), &important, true),
+        (class("Exists", json!([])), &high_priority, true),
     ] {
         assert_eq!(matches(&quota, pods(), object), does_match, "{quota}");
     }
@@ -288,7 +302,7 @@ fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
     assert!(matches(&fast, claims, &claim));
     assert!(!matches(&fast, claims, &json!({})));
     assert!(!matches(&fast, pods(), &plain));
-    // Other kinds have no scopes.
+    // Scopes do not apply to other resources.
     assert!(!matches(
         &scoped(json!({ "scopes": ["BestEffort"] })),
         claims,
@@ -297,7 +311,7 @@ fn the_scopes_of_a_quota_decide_which_pods_it_counts() {
 }
 
 #[test]
-fn a_new_object_that_fits_the_quota_is_added_to_its_usage() {
+fn admitted_object_is_added_to_the_usage() {
     let maps = kind("", "configmaps");
     let before = quota(
         json!({ "configmaps": "2", "pods": "1" }),
@@ -315,7 +329,7 @@ fn a_new_object_that_fits_the_quota_is_added_to_its_usage() {
             "exceeded quota: small, requested: configmaps=1, used: configmaps=2, limited: configmaps=2"
         )
     );
-    // Nothing is added by an update, nor by what the quota does not count.
+    // Neither an update nor an untracked resource adds usage.
     assert_eq!(admit(&after, maps, Some(&json!({})), &json!({})), Ok(None));
     assert_eq!(
         admit(&after, kind("", "secrets"), None, &json!({})),
@@ -324,7 +338,7 @@ fn a_new_object_that_fits_the_quota_is_added_to_its_usage() {
 }
 
 #[test]
-fn pods_that_do_not_fit_are_refused() {
+fn pods_that_exceed_the_quota_are_rejected() {
     let hard = json!({ "limits.cpu": "2", "requests.memory": "1Gi", "pods": "10" });
     let used = json!({ "limits.cpu": "1500m", "requests.memory": "512Mi", "pods": "1" });
     let before = quota(hard, used);
@@ -334,44 +348,47 @@ fn pods_that_do_not_fit_are_refused() {
             "failed quota: small: must specify limits.cpu for: web; requests.memory for: web"
         )
     );
-    let asked = json!({ "limits": { "cpu": "1" }, "requests": { "memory": "1Gi" } });
+    let resources = json!({ "limits": { "cpu": "1" }, "requests": { "memory": "1Gi" } });
     assert_eq!(
-        admit(&before, pods(), None, &web(asked)),
+        admit(&before, pods(), None, &web(resources)),
         forbidden(
             "exceeded quota: small, requested: limits.cpu=1,requests.memory=1Gi, \
              used: limits.cpu=1500m,requests.memory=512Mi, limited: limits.cpu=2,requests.memory=1Gi"
         )
     );
-    let asked = json!({ "limits": { "cpu": "500m" }, "requests": { "memory": "256Mi" } });
-    let after = admit(&before, pods(), None, &web(asked)).unwrap().unwrap();
+    let resources = json!({ "limits": { "cpu": "500m" }, "requests": { "memory": "256Mi" } });
+    let after = admit(&before, pods(), None, &web(resources))
+        .unwrap()
+        .unwrap();
     let used = json!({ "limits.cpu": "2", "requests.memory": "768Mi", "pods": "2" });
     assert_eq!(after["status"]["used"], used);
 }
 
 #[test]
-fn an_update_counts_only_with_its_increase() {
-    let of_size =
+fn update_is_charged_only_for_the_increase() {
+    let with_size =
         |size: &str| json!({ "spec": { "resources": { "requests": { "storage": size } } } });
     let claims = kind("", "persistentvolumeclaims");
     let before = quota(
         json!({ "requests.storage": "5Gi" }),
         json!({ "requests.storage": "2Gi" }),
     );
-    let ask = |old: &str, new: &str| admit(&before, claims, Some(&of_size(old)), &of_size(new));
-    assert_eq!(ask("2Gi", "2Gi"), Ok(None));
-    assert_eq!(ask("2Gi", "1Gi"), Ok(None));
+    let resize =
+        |old: &str, new: &str| admit(&before, claims, Some(&with_size(old)), &with_size(new));
+    assert_eq!(resize("2Gi", "2Gi"), Ok(None));
+    assert_eq!(resize("2Gi", "1Gi"), Ok(None));
     assert_eq!(
-        ask("2Gi", "3Gi").unwrap().unwrap()["status"]["used"],
+        resize("2Gi", "3Gi").unwrap().unwrap()["status"]["used"],
         json!({ "requests.storage": "3Gi" })
     );
     assert_eq!(
-        ask("2Gi", "9Gi"),
+        resize("2Gi", "9Gi"),
         forbidden(
             "exceeded quota: small, requested: requests.storage=7Gi, used: requests.storage=2Gi, \
              limited: requests.storage=5Gi"
         )
     );
-    // A pod that is older than the quota can be changed, and resized within it.
+    // A pod that predates the quota can be updated, and resized within the quota.
     let quota = quota(
         json!({ "requests.cpu": "2" }),
         json!({ "requests.cpu": "1" }),
@@ -380,32 +397,32 @@ fn an_update_counts_only_with_its_increase() {
     let more = web(json!({ "requests": { "cpu": "3" } }));
     assert_eq!(admit(&quota, pods(), Some(&none), &none), Ok(None));
     assert!(admit(&quota, pods(), Some(&some), &more).is_err());
-    // A pod that comes into the scopes of a quota by an update counts as a whole.
+    // A pod that enters the quota's scopes through an update is charged in full.
     let mut scoped = quota;
     scoped["spec"]["scopes"] = json!(["Terminating"]);
-    let mut ending = some.clone();
-    ending["spec"]["activeDeadlineSeconds"] = json!(5);
-    let after = admit(&scoped, pods(), Some(&some), &ending)
+    let mut terminating = some.clone();
+    terminating["spec"]["activeDeadlineSeconds"] = json!(5);
+    let after = admit(&scoped, pods(), Some(&some), &terminating)
         .unwrap()
         .unwrap();
     assert_eq!(after["status"]["used"], json!({ "requests.cpu": "2" }));
 }
 
 #[test]
-fn a_quota_that_was_not_counted_yet_is_reported() {
+fn quota_without_status_reports_status_unknown() {
     let before = quota(
         json!({ "configmaps": "2", "count/configmaps": "3" }),
         json!({}),
     );
     let maps = kind("", "configmaps");
-    let text = "status unknown for quota: small, resources: configmaps,count/configmaps";
+    let message = "status unknown for quota: small, resources: configmaps,count/configmaps";
     assert_eq!(
         admit(&before, maps, None, &json!({})),
-        Err(Refusal::Uncounted(text.to_owned()))
+        Err(QuotaError::StatusUnknown(message.to_owned()))
     );
     let map = json!({});
     let mut counted = before.clone();
-    counted["status"] = recount(&before, [(maps, &map)].into_iter());
+    counted["status"] = calculate_status(&before, [(maps, &map)].into_iter());
     assert_eq!(
         counted["status"],
         json!({
@@ -417,7 +434,7 @@ fn a_quota_that_was_not_counted_yet_is_reported() {
 }
 
 #[test]
-fn a_recount_writes_amounts_in_canonical_form() {
+fn calculated_status_uses_canonical_quantities() {
     let hard = json!({ "requests.cpu": "2000m", "pods": 4, "nonsense": "1" });
     let quota = quota(hard, json!({}));
     let (some, map) = (web(json!({ "requests": { "cpu": "0.5" } })), json!({}));
@@ -427,7 +444,7 @@ fn a_recount_writes_amounts_in_canonical_form() {
         (kind("", "configmaps"), &map),
     ];
     assert_eq!(
-        recount(&quota, objects.into_iter()),
+        calculate_status(&quota, objects.into_iter()),
         json!({
             "hard": { "requests.cpu": "2", "pods": "4", "nonsense": "1" },
             "used": { "requests.cpu": "1", "pods": "2" },
@@ -439,9 +456,9 @@ fn a_recount_writes_amounts_in_canonical_form() {
 fn the_usage_of_many_containers_is_summed() {
     let (mut containers, mut statuses) = (Vec::new(), Vec::new());
     for number in 0..10_000 {
-        let asked = json!({ "cpu": "1", (format!("example.com/{number}")): "1" });
+        let resources = json!({ "cpu": "1", (format!("example.com/{number}")): "1" });
         containers.push(json!({
-            "name": number.to_string(), "restartPolicy": "Always", "resources": { "requests": asked },
+            "name": number.to_string(), "restartPolicy": "Always", "resources": { "requests": resources },
         }));
         statuses.push(json!({
             "name": number.to_string(), "resources": { "requests": { "cpu": "2" } },

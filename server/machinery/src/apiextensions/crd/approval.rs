@@ -1,58 +1,58 @@
-//! Groups that belong to Kubernetes: who defines kinds there has to name an approval.
+//! The API approval annotation, which CRDs in Kubernetes' own groups require.
 
-use crate::validation::Place;
+use crate::validation::Field;
 
 const ANNOTATION: &str = "api-approved.kubernetes.io";
 const HELP: &str = "see https://github.com/kubernetes/enhancements/pull/1111";
 
-/// Whether a definition in such a group has an approval.
+/// The approval state of a CRD in a protected group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Approval {
-    /// No annotation.
+    /// The annotation is missing.
     Missing,
-    /// The annotation says neither of the following.
+    /// The annotation is neither a URL nor starts with `unapproved`.
     Invalid,
-    /// It is the address of an approval.
+    /// The annotation is the URL of an approval.
     Approved,
-    /// It gives a reason why there is none.
+    /// The annotation starts with `unapproved`.
     Bypassed,
 }
 
-/// Whether a group belongs to Kubernetes.
+/// Returns whether a group is reserved for Kubernetes.
 pub(super) fn is_protected(group: &str) -> bool {
-    ["k8s.io", "kubernetes.io"].iter().any(|owned| {
-        let before = group.strip_suffix(owned);
+    ["k8s.io", "kubernetes.io"].iter().any(|domain| {
+        let before = group.strip_suffix(domain);
         before.is_some_and(|before| before.is_empty() || before.ends_with('.'))
     })
 }
 
-/// The annotation of a definition.
-pub(super) fn annotation<'a>(definition: &Place<'a>) -> Place<'a> {
-    definition.at("metadata.annotations").key(ANNOTATION)
+/// Returns the approval annotation of a CRD.
+pub(super) fn annotation<'a>(crd: &Field<'a>) -> Field<'a> {
+    crd.at("metadata.annotations").key(ANNOTATION)
 }
 
 impl Approval {
-    /// What an annotation says, with upstream's words for it.
-    pub(super) fn read(annotation: &str) -> (Self, String) {
+    /// Parses the annotation into the approval state and upstream's message for it.
+    pub(super) fn parse(annotation: &str) -> (Self, String) {
         if annotation.is_empty() {
-            let words =
+            let message =
                 format!("protected groups must have approval annotation {ANNOTATION:?}, {HELP}");
-            return (Self::Missing, words);
+            return (Self::Missing, message);
         }
         if annotation.starts_with("unapproved") {
             return (Self::Bypassed, format!("not approved: {annotation:?}"));
         }
-        if is_address(annotation) {
+        if is_url(annotation) {
             return (Self::Approved, format!("approved in {annotation}"));
         }
-        let words = format!(
+        let message = format!(
             "protected groups must have approval annotation {ANNOTATION:?} with either a URL or a reason starting with \
              \"unapproved\", {HELP}"
         );
-        (Self::Invalid, words)
+        (Self::Invalid, message)
     }
 
-    /// The status and reason of the condition `KubernetesAPIApprovalPolicyConformant`.
+    /// Returns the status and reason of the `KubernetesAPIApprovalPolicyConformant` condition.
     pub(super) fn condition(self) -> (&'static str, &'static str) {
         match self {
             Self::Missing => ("False", "MissingAnnotation"),
@@ -63,19 +63,19 @@ impl Approval {
     }
 }
 
-/// Whether a text has a scheme and a host.
-fn is_address(text: &str) -> bool {
+/// Returns whether a string is a URL with a scheme and a host.
+fn is_url(input: &str) -> bool {
     let is_inner = |byte: u8| byte.is_ascii_alphanumeric() || b"+-.".contains(&byte);
-    text.split_once("://").is_some_and(|(scheme, rest)| {
+    input.split_once("://").is_some_and(|(scheme, rest)| {
         let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
         let host = host.rsplit('@').next().unwrap_or_default();
-        let starts_well = scheme.starts_with(|first: char| first.is_ascii_alphabetic());
-        let is_printed = text.bytes().all(|byte| !byte.is_ascii_control());
-        starts_well
+        let starts_with_letter = scheme.starts_with(|first: char| first.is_ascii_alphabetic());
+        let is_printable = input.bytes().all(|byte| !byte.is_ascii_control());
+        starts_with_letter
             && scheme.bytes().all(is_inner)
             && !host.is_empty()
             && !host.contains(' ')
-            && is_printed
+            && is_printable
     })
 }
 
@@ -94,8 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn an_approval_is_an_address_or_a_reason() {
-        for (annotation, expected, words) in [
+    fn approval_is_a_url_or_unapproved() {
+        for (annotation, expected, message) in [
             (
                 "",
                 Approval::Missing,
@@ -119,9 +119,9 @@ mod tests {
                 "not approved: \"unapproved, other reason\"",
             ),
         ] {
-            assert_eq!(Approval::read(annotation), (expected, words.to_owned()));
+            assert_eq!(Approval::parse(annotation), (expected, message.to_owned()));
         }
-        assert_eq!(Approval::read("//host/x").0, Approval::Invalid);
-        assert_eq!(Approval::read("https:///x").0, Approval::Invalid);
+        assert_eq!(Approval::parse("//host/x").0, Approval::Invalid);
+        assert_eq!(Approval::parse("https:///x").0, Approval::Invalid);
     }
 }

@@ -1,65 +1,62 @@
-//! How objects are converted between versions.
+//! Validates the conversion settings of a CRD.
 
 use std::collections::HashSet;
 
-use super::certificates;
-use super::ratchet::Strictness;
+use super::ca_bundle;
+use super::ratcheting::ValidationOptions;
 use crate::json::{Value, json};
-use crate::scheme::kind::NameRule;
-use crate::validation::{Place, Report, name_errors};
+use crate::scheme::api_resource::NameRule;
+use crate::validation::{ErrorList, Field, name_errors};
 
-const FORM: &str = "; desired format: https://host[/path]";
+const URL_FORMAT_HINT: &str = "; desired format: https://host[/path]";
 
-/// Checks `spec.conversion`. Errors name fields as upstream's internal form has them.
-pub(super) fn check(conversion: &Place<'_>, strictness: &Strictness<'_>, report: &mut Report) {
-    if !conversion.is_there() {
+/// Validates `spec.conversion`. Errors use the field paths of upstream's internal type.
+pub(super) fn check(conversion: &Field<'_>, options: &ValidationOptions<'_>, errs: &mut ErrorList) {
+    if !conversion.is_set() {
         return;
     }
     let strategy = conversion.at("strategy");
-    report.check_needed_choice(&strategy, &["None", "Webhook"]);
+    errs.check_required_enum(&strategy, &["None", "Webhook"]);
     let client = conversion.at("webhook.clientConfig");
-    let client = client.called(conversion.at("webhookClientConfig").path);
-    let reviews = conversion.at("webhook.conversionReviewVersions");
-    let reviews = reviews.called(conversion.at("conversionReviewVersions").path);
-    if strategy.text() == "Webhook" {
-        check_client(&client, strictness, report);
-        check_reviews(&reviews, strictness, report);
+    let client = client.with_path(conversion.at("webhookClientConfig").path);
+    let review_versions = conversion.at("webhook.conversionReviewVersions");
+    let review_versions = review_versions.with_path(conversion.at("conversionReviewVersions").path);
+    if strategy.as_str() == "Webhook" {
+        check_client(&client, options, errs);
+        check_review_versions(&review_versions, options, errs);
         return;
     }
     let detail = "should not be set when strategy is not set to Webhook";
-    if client.is_there() {
-        report.forbidden(&client, detail);
+    if client.is_set() {
+        errs.forbidden(&client, detail);
     }
-    if !reviews.is_empty() {
-        report.forbidden(&reviews, detail);
+    if !review_versions.is_empty() {
+        errs.forbidden(&review_versions, detail);
     }
 }
 
-fn check_client(client: &Place<'_>, strictness: &Strictness<'_>, report: &mut Report) {
-    if !client.is_there() {
-        return report.required(client, "required when strategy is set to Webhook");
+fn check_client(client: &Field<'_>, options: &ValidationOptions<'_>, errs: &mut ErrorList) {
+    if !client.is_set() {
+        return errs.required(client, "required when strategy is set to Webhook");
     }
-    let (address, service) = (client.at("url"), client.at("service"));
-    if address.is_there() == service.is_there() {
-        report.required(client, "exactly one of url or service is required");
-    } else if address.is_there() {
-        check_address(&address, report);
+    let (url, service) = (client.at("url"), client.at("service"));
+    if url.is_set() == service.is_set() {
+        errs.required(client, "exactly one of url or service is required");
+    } else if url.is_set() {
+        check_url(&url, errs);
     } else {
-        check_service(&service, report);
+        check_service(&service, errs);
     }
     let bundle = client.at("caBundle");
-    if strictness.certificates
-        && let Some(fault) = certificates::fault(bundle.value)
+    if options.certificates
+        && let Some(error_message) = ca_bundle::error_message(bundle.value)
     {
-        report.invalid(&bundle, fault);
+        errs.invalid(&bundle, error_message);
     }
 }
 
-fn check_address(address: &Place<'_>, report: &mut Report) {
-    let (scheme, rest) = address
-        .text()
-        .split_once(':')
-        .unwrap_or(("", address.text()));
+fn check_url(url: &Field<'_>, errs: &mut ErrorList) {
+    let (scheme, rest) = url.as_str().split_once(':').unwrap_or(("", url.as_str()));
     let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let authority = rest
@@ -69,80 +66,87 @@ fn check_address(address: &Place<'_>, report: &mut Report) {
         Some((user, host)) => (Some(user), host),
         None => (None, authority.unwrap_or_default()),
     };
-    let mut refuse =
-        |shown: &str, detail: &str| report.invalid_value(address, json!(shown), detail);
+    let mut reject = |value: &str, detail: &str| errs.invalid_value(url, json!(value), detail);
     if scheme != "https" {
-        refuse(
+        reject(
             scheme,
-            &format!("'https' is the only allowed URL scheme{FORM}"),
+            &format!("'https' is the only allowed URL scheme{URL_FORMAT_HINT}"),
         );
     }
     if host.is_empty() {
-        refuse(host, &format!("host must be specified{FORM}"));
+        reject(host, &format!("host must be specified{URL_FORMAT_HINT}"));
     }
     if let Some(user) = user {
-        refuse(user, "user information is not permitted in the URL");
+        reject(user, "user information is not permitted in the URL");
     }
     if !fragment.is_empty() {
-        refuse(fragment, "fragments are not permitted in the URL");
+        reject(fragment, "fragments are not permitted in the URL");
     }
     if !query.is_empty() {
-        refuse(query, "query parameters are not permitted in the URL");
+        reject(query, "query parameters are not permitted in the URL");
     }
 }
 
-fn check_service(service: &Place<'_>, report: &mut Report) {
-    // Upstream confuses the two: if the namespace is missing, it complains about the name.
+fn check_service(service: &Field<'_>, errs: &mut ErrorList) {
+    // Upstream swaps the two: it reports a missing namespace as a missing name, and vice versa.
     for (given, named) in [("namespace", "name"), ("name", "namespace")] {
         if service.at(given).is_empty() {
-            report.required(&service.at(named), "");
+            errs.required(&service.at(named), "");
         }
     }
-    let port = service.at("port").number().unwrap_or_default();
+    let port = service.at("port").as_i64().unwrap_or_default();
     if !(1..=65535).contains(&port) {
         let detail = "port is not valid: must be between 1 and 65535, inclusive";
-        report.invalid_value(&service.at("port"), json!(port), detail);
+        errs.invalid_value(&service.at("port"), json!(port), detail);
     }
     let path = service.at("path");
-    let text = path.text();
-    if text.is_empty() || text == "/" {
+    let str_value = path.as_str();
+    if str_value.is_empty() || str_value == "/" {
         return;
     }
-    if text == "//" {
-        return report.invalid(&path, "segment[0] may not be empty");
+    if str_value == "//" {
+        return errs.invalid(&path, "segment[0] may not be empty");
     }
-    if !text.starts_with('/') {
-        report.invalid(&path, "must start with a '/'");
+    if !str_value.starts_with('/') {
+        errs.invalid(&path, "must start with a '/'");
     }
-    let inner: String = text.chars().skip(1).collect();
+    let inner: String = str_value.chars().skip(1).collect();
     let inner = inner.strip_suffix('/').unwrap_or(&inner);
     for (index, segment) in inner.split('/').enumerate() {
         if segment.is_empty() {
-            report.invalid(&path, format!("segment[{index}] may not be empty"));
+            errs.invalid(&path, format!("segment[{index}] may not be empty"));
             continue;
         }
-        for fault in name_errors(NameRule::Subdomain, segment) {
-            report.invalid(&path, format!("segment[{index}]: {fault}"));
+        for error_message in name_errors(NameRule::Subdomain, segment) {
+            errs.invalid(&path, format!("segment[{index}]: {error_message}"));
         }
     }
 }
 
-fn check_reviews(reviews: &Place<'_>, strictness: &Strictness<'_>, report: &mut Report) {
-    if reviews.is_empty() {
-        return report.required(reviews, "");
+fn check_review_versions(
+    review_versions: &Field<'_>,
+    options: &ValidationOptions<'_>,
+    errs: &mut ErrorList,
+) {
+    if review_versions.is_empty() {
+        return errs.required(review_versions, "");
     }
-    let mut known = HashSet::new();
-    for version in reviews.items() {
-        match known.insert(version.text()) {
-            true => report.invalid_each(
+    let mut seen = HashSet::new();
+    for version in review_versions.items() {
+        match seen.insert(version.as_str()) {
+            true => errs.invalid_each(
                 &version,
-                name_errors(NameRule::ServiceLabel, version.text()),
+                name_errors(NameRule::ServiceLabel, version.as_str()),
             ),
-            false => report.invalid_text(&version, "duplicate version"),
+            false => errs.invalid_str(&version, "duplicate version"),
         }
     }
-    if strictness.known_reviews && !known.contains("v1") && !known.contains("v1beta1") {
-        let shown: Value = reviews.value.clone();
-        report.invalid_value(reviews, shown, "must include at least one of v1, v1beta1");
+    if options.known_review_version && !seen.contains("v1") && !seen.contains("v1beta1") {
+        let value: Value = review_versions.value.clone();
+        errs.invalid_value(
+            review_versions,
+            value,
+            "must include at least one of v1, v1beta1",
+        );
     }
 }

@@ -1,28 +1,28 @@
-//! Defaults in a schema: each must be a value that the schema accepts.
+//! Validates the defaults of a schema against that schema.
 
 use super::node::Node;
 use crate::apiextensions;
-use crate::apiextensions::Custom;
+use crate::apiextensions::CrdInfo;
 use crate::json::{Value, json};
 use crate::meta::status::FieldError;
-use crate::validation::Report;
+use crate::validation::ErrorList;
 
-/// The field of an object that has a default as its value.
+/// The field of the synthetic object in which a default is validated.
 const FIELD: &str = "value";
 
-/// Checks all defaults. The schema must be structural. `no_unknown` refuses fields that would be left out.
-pub(super) fn check(schema: &Node<'_>, no_unknown: bool, report: &mut Report) {
+/// Validates all defaults of a structural schema. `reject_unknown` rejects fields that would be pruned.
+pub(super) fn check(schema: &Node<'_>, reject_unknown: bool, errs: &mut ErrorList) {
     let default = schema.at("default");
-    if default.is_there() {
-        let (has_unknown, errors) = try_out(schema.value, default.value);
-        if has_unknown && no_unknown {
-            report.invalid(&default.place(), "must not have unknown fields");
+    if default.is_set() {
+        let (has_unknown, errors) = validate_default_value(schema.value, default.value);
+        if has_unknown && reject_unknown {
+            errs.invalid(&default.place(), "must not have unknown fields");
         }
         let path = default.path();
-        report.add_all(errors.into_iter().map(|mut error| {
+        errs.add_all(errors.into_iter().map(|mut error| {
             let below = error.field.strip_prefix(FIELD).unwrap_or_default();
             error.field = format!("{path}{below}");
-            // Details name the place within the default, so nothing for the default itself.
+            // Paths in the detail are relative to the default, and empty for the default itself.
             if let Some(rest) = error.detail.strip_prefix(FIELD) {
                 error.detail = rest.strip_prefix('.').unwrap_or(rest).to_owned();
             }
@@ -30,30 +30,30 @@ pub(super) fn check(schema: &Node<'_>, no_unknown: bool, report: &mut Report) {
         }));
     }
     let items = schema.at("items");
-    if items.is_there() {
-        check(&items, no_unknown, report);
+    if items.is_set() {
+        check(&items, reject_unknown, errs);
     }
-    // There are no defaults in `additionalProperties`.
+    // Defaults under `additionalProperties` are not validated.
     for (_, property) in schema.at("properties").entries() {
-        check(&property, no_unknown, report);
+        check(&property, reject_unknown, errs);
     }
 }
 
-/// Whether a schema has defaults with unknown fields.
+/// Returns whether a schema has defaults with unknown fields.
 pub(super) fn has_unknown_fields(schema: &Value) -> bool {
     super::structural::is_structural(schema)
         && super::node::any(schema, |node| {
             let default = node.get("default");
-            !default.is_null() && try_out(node.value, default).0
+            !default.is_null() && validate_default_value(node.value, default).0
         })
 }
 
-/// Makes an object with a default in it. Says whether the default has unknown fields, and what else is wrong.
-fn try_out(schema: &Value, default: &Value) -> (bool, Vec<FieldError>) {
+/// Validates a default inside a synthetic object. Returns whether it has unknown fields, and the other errors.
+fn validate_default_value(schema: &Value, default: &Value) -> (bool, Vec<FieldError>) {
     let document = json!({ "type": "object", "properties": { FIELD: schema } });
-    let custom = Custom {
-        schema: apiextensions::schema(&document).into(),
-        ..Custom::default()
+    let custom = CrdInfo {
+        schema: crate::scheme::schema::structural::parse_structural(&document).into(),
+        ..CrdInfo::default()
     };
     let object = json!({
         "apiVersion": "validation/v1",
@@ -61,10 +61,10 @@ fn try_out(schema: &Value, default: &Value) -> (bool, Vec<FieldError>) {
         "metadata": { "name": "validation" },
         FIELD: default,
     });
-    let Ok(decoded) = apiextensions::conform(&custom, object) else {
+    let Ok(decoded) = apiextensions::coerce(&custom, object) else {
         return (false, Vec::new());
     };
-    let mut errors = apiextensions::created(&custom, &decoded.value);
+    let mut errors = apiextensions::validate_custom_resource(&custom, &decoded.value);
     errors.retain(|error| error.field.starts_with(FIELD));
-    (!decoded.faults.is_empty(), errors)
+    (!decoded.strict_errors.is_empty(), errors)
 }

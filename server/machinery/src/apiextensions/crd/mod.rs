@@ -1,273 +1,275 @@
-//! Definitions of custom kinds: completes and checks them, and decides which names each one gets.
+//! Validation and status of CustomResourceDefinitions.
 //!
-//! Defaults of definitions are filled in by [`crate::scheme::defaulting`], as for all kinds that ship with the binary. `check` has
-//! the rules for definitions: `version` and `conversion` for what is around the schemas; `structural` with `restrictions`,
-//! `words`, `defaults`, `rules` and `expressions` for the schemas. `ratchet` relaxes rules that the old definition broke already.
-//! [`settle`] decides about names, and writes the status.
+//! CRDs are defaulted by [`crate::scheme::defaulting`], like all built-in resources. `version` and `conversion`
+//! validate the fields around the schemas. `structural`, `value_validation`, `keywords`, `defaults`, `cel_fields` and
+//! `cel_compilation` validate the schemas. `ratcheting` relaxes the rules that the old CRD already violated.
+//! [`update_status`] resolves name conflicts and sets the conditions.
 
 mod approval;
-mod certificates;
+mod ca_bundle;
+mod cel_compilation;
+mod cel_fields;
 mod conversion;
 mod defaults;
-mod expressions;
-pub(super) mod field;
+pub(super) mod field_path;
+mod keywords;
 mod names;
 mod node;
-pub(crate) mod pattern;
-mod ratchet;
-mod restrictions;
-mod rules;
+mod ratcheting;
 mod structural;
 #[cfg(test)]
 mod tests;
+mod value_validation;
 mod version;
-mod words;
 
 use std::collections::{HashMap, HashSet};
 
 use approval::Approval;
-pub use names::settle;
+pub use names::update_status;
 use node::Node;
-use ratchet::Strictness;
-use version::Parts;
+use ratcheting::ValidationOptions;
+use version::VersionFields;
 
 use crate::json::{Value, json};
-use crate::scheme::kind::NameRule;
-use crate::validation::{Place, Report, name_errors};
+use crate::scheme::api_resource::NameRule;
+use crate::validation::{ErrorList, Field, name_errors};
 
-/// Keeps a definition until all objects of its kind are deleted.
-pub const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
+/// The finalizer that blocks the deletion of a CRD until all of its custom resources are deleted.
+pub const CLEANUP_FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
-/// A condition in the status of a definition.
-fn condition<'a>(definition: &Place<'a>, name: &str) -> Option<Place<'a>> {
-    let mut conditions = definition.at("status.conditions").items();
-    conditions.find(|condition| condition.at("type").text() == name)
+/// Returns a status condition of a CRD.
+fn condition<'a>(crd: &Field<'a>, name: &str) -> Option<Field<'a>> {
+    let mut conditions = crd.at("status.conditions").items();
+    conditions.find(|condition| condition.at("type").as_str() == name)
 }
 
-/// Whether a condition holds.
-pub(super) fn is_true(definition: &Place<'_>, name: &str) -> bool {
-    condition(definition, name).is_some_and(|condition| condition.at("status").text() == "True")
+/// Returns whether a status condition is `True`.
+pub(super) fn is_true(crd: &Field<'_>, name: &str) -> bool {
+    condition(crd, name).is_some_and(|condition| condition.at("status").as_str() == "True")
 }
 
-/// Rules for definitions of custom kinds.
-pub(crate) fn check(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Validates a new or updated CRD.
+pub(crate) fn validate(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let spec = new.at("spec");
     let (group, plural) = (spec.at("group"), spec.at("names.plural"));
     let name = new.at("metadata.name");
-    if old.is_none() && name.text() != format!("{}.{}", plural.text(), group.text()) {
-        report.invalid_text(&name, "must be spec.names.plural+\".\"+spec.group");
+    if old.is_none() && name.as_str() != format!("{}.{}", plural.as_str(), group.as_str()) {
+        errs.invalid_str(&name, "must be spec.names.plural+\".\"+spec.group");
     }
-    check_spec(&spec, &Strictness::of(new, old), report);
+    check_spec(&spec, &ValidationOptions::new(new, old), errs);
     if let Some(old) = old {
-        let before = old.at("spec");
-        let fixed: &[&str] = match is_true(old, "Established") {
+        let previous = old.at("spec");
+        let immutable: &[&str] = match is_true(old, "Established") {
             true => &["scope", "names.kind", "group", "names.plural"],
             false => &["group", "names.plural"],
         };
-        for field in fixed {
-            report.check_unchanged(&spec.at(field), &before.at(field));
+        for field in immutable {
+            errs.check_immutable(&spec.at(field), &previous.at(field));
         }
     }
-    check_patterns(&spec.at("versions"), report);
-    check_status(new, report);
-    check_stored(
-        &new.at("status.storedVersions"),
-        &spec.at("versions"),
-        report,
-    );
-    check_approval(new, old, report);
-    let keeps = |definition: &Place<'_>| definition.at("spec.preserveUnknownFields").is_true();
+    check_patterns(&spec.at("versions"), errs);
+    validate_status(new, errs);
+    check_stored_versions(&new.at("status.storedVersions"), &spec.at("versions"), errs);
+    check_approval(new, old, errs);
+    let keeps = |crd: &Field<'_>| crd.at("spec.preserveUnknownFields").is_true();
     if keeps(new) && !old.is_some_and(keeps) {
         let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in \
                       spec.versions[*].schema instead";
-        report.invalid(&spec.at("preserveUnknownFields"), detail);
+        errs.invalid(&spec.at("preserveUnknownFields"), detail);
     }
 }
 
-/// Our own limit: large patterns would take the time and the memory of everybody. Equal ones count once.
-fn check_patterns(versions: &Place<'_>, report: &mut Report) {
-    let mut known = HashSet::new();
+/// Enforces a size limit that upstream does not have, because large patterns can exhaust the server's CPU and memory.
+/// Identical patterns count once.
+fn check_patterns(versions: &Field<'_>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
     let mut size = 0;
     for version in versions.items() {
         let schema = version.at("schema.openAPIV3Schema");
         let too_large = node::find(schema.value, |node| {
-            let text = node.text("pattern").to_owned();
-            if text.is_empty() || !known.insert(text.clone()) {
+            let str_value = node.str_value("pattern").to_owned();
+            if str_value.is_empty() || !seen.insert(str_value.clone()) {
                 return None;
             }
-            // Those that Go cannot read are reported elsewhere.
-            let own = super::pattern::size(&text);
+            // Syntax errors are reported elsewhere.
+            let own = crate::regexp::size(&str_value);
             size = own.map_or(u64::MAX, |own| own.saturating_add(size));
-            let is_readable = pattern::fault(&text).is_none();
-            (size > super::pattern::MOST_SIZE && is_readable).then_some(text)
+            let is_valid = crate::regexp::syntax_error(&str_value).is_none();
+            (size > crate::regexp::MAX_PATTERN_SIZE && is_valid).then_some(str_value)
         });
-        if let Some(text) = too_large {
+        if let Some(str_value) = too_large {
             let detail = "this server cannot use the pattern, because it is too large, alone or together with those before it";
-            report.invalid_value(&schema, json!(text), detail);
+            errs.invalid_value(&schema, json!(str_value), detail);
             return;
         }
     }
 }
 
-/// Rules for the status of a definition.
-pub(crate) fn check_status(definition: &Place<'_>, report: &mut Report) {
-    // Names are accepted in the same write, so their faults would be told twice.
-    let accepted = definition.at("status.acceptedNames");
-    if accepted.value != definition.at("spec.names").value {
-        check_names(&accepted, report);
+/// Validates the status of a CRD.
+pub(crate) fn validate_status(crd: &Field<'_>, errs: &mut ErrorList) {
+    // Names are accepted in the same write, so errors in them would be reported twice.
+    let accepted = crd.at("status.acceptedNames");
+    if accepted.value != crd.at("spec.names").value {
+        check_names(&accepted, errs);
     }
 }
 
-fn check_spec(spec: &Place<'_>, strictness: &Strictness<'_>, report: &mut Report) {
+fn check_spec(spec: &Field<'_>, options: &ValidationOptions<'_>, errs: &mut ErrorList) {
     let group = spec.at("group");
-    match group.text() {
-        "" => report.required(&group, ""),
-        text => {
-            let errors = name_errors(NameRule::Subdomain, text);
+    match group.as_str() {
+        "" => errs.required(&group, ""),
+        str_value => {
+            let errors = name_errors(NameRule::Subdomain, str_value);
             if !errors.is_empty() {
-                report.invalid(&group, errors.join(","));
-            } else if !text.contains('.') {
-                report.invalid(&group, "should be a domain with at least one dot");
+                errs.invalid(&group, errors.join(","));
+            } else if !str_value.contains('.') {
+                errs.invalid(&group, "should be a domain with at least one dot");
             }
         }
     }
-    report.check_needed_choice(&spec.at("scope"), &["Cluster", "Namespaced"]);
+    errs.check_required_enum(&spec.at("scope"), &["Cluster", "Namespaced"]);
     let versions = spec.at("versions");
-    let keeps_unknown = spec.at("preserveUnknownFields").is_true();
+    let preserves_unknown_fields = spec.at("preserveUnknownFields").is_true();
     for version in versions.items() {
         let schema = version.at("schema.openAPIV3Schema");
-        if schema.is_there() {
+        if schema.is_set() {
             continue;
         }
-        if strictness.schemas {
-            report.required(&schema, "");
-        } else if !keeps_unknown && version.at("served").is_true() {
-            report.required(&schema, "because otherwise all fields are pruned");
+        if options.schemas {
+            errs.required(&schema, "");
+        } else if !preserves_unknown_fields && version.at("served").is_true() {
+            errs.required(&schema, "because otherwise all fields are pruned");
         }
     }
-    let has_defaults = |version: Place<'_>| {
+    let has_defaults = |version: Field<'_>| {
         let schema = version.at("schema.openAPIV3Schema");
         node::any(schema.value, |node| node.has("default"))
     };
-    if keeps_unknown && versions.items().any(has_defaults) {
+    if preserves_unknown_fields && versions.items().any(has_defaults) {
         let detail = "must be false in order to use defaults in the schema";
-        report.invalid(&spec.at("preserveUnknownFields"), detail);
+        errs.invalid(&spec.at("preserveUnknownFields"), detail);
     }
-    let shared = Parts::shared(spec);
+    let shared = VersionFields::shared(spec);
     let checker = Checker {
-        strictness,
-        // Whatever is not in the schema is left out of objects, so the schema must say what there is.
-        needs_structure: strictness.structure || !keeps_unknown,
+        options,
+        // Pruning drops everything that the schema does not declare, so it requires a structural schema.
+        requires_structural: options.structure || !preserves_unknown_fields,
     };
     for version in versions.items() {
-        let (name, label) = (version.at("name"), version.at("name").text());
+        let (name, label) = (version.at("name"), version.at("name").as_str());
         let errors = name_errors(NameRule::ServiceLabel, label);
         if !errors.is_empty() {
-            report.invalid_text(&name, errors.join(","));
+            errs.invalid_str(&name, errors.join(","));
         }
-        version::check_warning(&version, report);
-        let has_status = version.at("subresources.status").is_there();
-        let own = Parts::own(&version, &shared);
-        checker.check_parts(&own, has_status, label, report);
+        version::check_warning(&version, errs);
+        let has_status = version.at("subresources.status").is_set();
+        let own = VersionFields::own(&version, &shared);
+        checker.check_version_fields(&own, has_status, label, errs);
     }
-    check_versions(&versions, report);
+    check_versions(&versions, errs);
     for field in ["plural", "singular", "kind", "listKind"] {
-        report.check_there(&spec.at("names").at(field));
+        errs.check_required(&spec.at("names").at(field));
     }
-    check_names(&spec.at("names"), report);
+    check_names(&spec.at("names"), errs);
     let has_status = versions
         .items()
-        .any(|version| version.at("subresources.status").is_there());
-    checker.check_parts(&shared, has_status, "", report);
+        .any(|version| version.at("subresources.status").is_set());
+    checker.check_version_fields(&shared, has_status, "", errs);
     let conversion = spec.at("conversion");
-    if keeps_unknown && !["", "None"].contains(&conversion.at("strategy").text()) {
+    if preserves_unknown_fields && !["", "None"].contains(&conversion.at("strategy").as_str()) {
         let detail = "must be None if spec.preserveUnknownFields is true";
-        report.invalid(&conversion.at("strategy"), detail);
+        errs.invalid(&conversion.at("strategy"), detail);
     }
-    conversion::check(&conversion, strictness, report);
+    conversion::check(&conversion, options, errs);
 }
 
-fn check_versions(versions: &Place<'_>, report: &mut Report) {
+fn check_versions(versions: &Field<'_>, errs: &mut ErrorList) {
     let names: Vec<&str> = versions
         .items()
-        .map(|version| version.at("name").text())
+        .map(|version| version.at("name").as_str())
         .collect();
     let unique: HashSet<&&str> = names.iter().collect();
     if unique.len() != names.len() {
-        report.invalid(versions, "must contain unique version names");
+        errs.invalid(versions, "must contain unique version names");
     }
     let stored = versions
         .items()
         .filter(|version| version.at("storage").is_true());
     if stored.count() != 1 {
         let detail = "must have exactly one version marked as storage version";
-        report.invalid(versions, detail);
+        errs.invalid(versions, detail);
     }
-    // Upstream's internal form has the name of the first version a second time.
+    // Upstream's internal type repeats the name of the first version in `spec.version`.
     let first = names.first().filter(|name| !name.is_empty());
     let errors = first.map(|name| name_errors(NameRule::ServiceLabel, name));
     if let (Some(name), Some(errors)) = (first, errors.filter(|errors| !errors.is_empty())) {
-        let place = versions.called(versions.path.trim_end_matches('s'));
-        report.invalid_value(&place, json!(name), errors.join(","));
+        let place = versions.with_path(versions.path.trim_end_matches('s'));
+        errs.invalid_value(&place, json!(name), errors.join(","));
     }
 }
 
-/// Checks what versions have of their own, and what all of them share.
+/// Validates the per-version fields of a CRD, and those that all versions share.
 struct Checker<'a> {
-    strictness: &'a Strictness<'a>,
-    needs_structure: bool,
+    options: &'a ValidationOptions<'a>,
+    requires_structural: bool,
 }
 
 impl Checker<'_> {
-    /// `name` is that of the version; empty for what is shared.
-    fn check_parts(&self, parts: &Parts<'_>, has_status: bool, name: &str, report: &mut Report) {
-        let schema = parts.schema.at("openAPIV3Schema");
-        self.check_schema(&schema, has_status, report);
-        version::check_subresources(&parts.subresources, report);
-        for column in parts.columns.items() {
-            version::check_column(&column, report);
+    /// `name` is the name of the version, or empty for the shared fields.
+    fn check_version_fields(
+        &self,
+        fields: &VersionFields<'_>,
+        has_status: bool,
+        name: &str,
+        errs: &mut ErrorList,
+    ) {
+        let schema = fields.schema.at("openAPIV3Schema");
+        self.check_schema(&schema, has_status, errs);
+        version::check_subresources(&fields.subresources, errs);
+        for column in fields.columns.items() {
+            version::check_column(&column, errs);
         }
-        version::check_selection(parts, name, self.strictness, report);
+        version::check_selectable_fields(fields, name, self.options, errs);
     }
 
-    fn check_schema(&self, place: &Place<'_>, has_status: bool, report: &mut Report) {
-        if !place.is_there() {
+    fn check_schema(&self, place: &Field<'_>, has_status: bool, errs: &mut ErrorList) {
+        if !place.is_set() {
             return;
         }
-        let before = report.len();
+        let previous = errs.len();
         if has_status {
-            check_root(place, report);
+            check_root(place, errs);
         }
         let schema = Node::new(&place.path, place.value);
         if schema.is_true("nullable") {
-            report.forbidden(
+            errs.forbidden(
                 &schema.at("nullable").place(),
                 "nullable cannot be true at the root",
             );
         }
         let unsupported = structural::unsupported(place.value);
-        if self.needs_structure && unsupported.is_none() {
-            let known = report.len();
-            structural::check(&schema, report);
-            if report.len() == known {
-                defaults::check(&schema, self.strictness.pruned_defaults, report);
+        if self.requires_structural && unsupported.is_none() {
+            let seen = errs.len();
+            structural::check(&schema, errs);
+            if errs.len() == seen {
+                defaults::check(&schema, self.options.pruned_defaults, errs);
             }
         }
-        words::check(&schema, self.strictness, report);
-        if let Some(words) = unsupported
-            && self.needs_structure
-            && report.len() == before
+        keywords::check(&schema, self.options, errs);
+        if let Some(message) = unsupported
+            && self.requires_structural
+            && errs.len() == previous
         {
-            report.invalid_value(place, json!(""), words);
+            errs.invalid_value(place, json!(""), message);
         }
-        if report.len() == before && !report.is_full() {
-            expressions::check(&schema, &self.strictness.former, report);
+        if errs.len() == previous && !errs.is_full() {
+            cel_compilation::check(&schema, &self.options.old_schemas, errs);
         }
     }
 }
 
-/// The words that the root of a schema may have if there is a subresource `status`, with upstream's names for them.
-const ROOT_WORDS: [(&str, &str); 22] = [
+/// The keywords allowed at the root of a schema if the `status` subresource is enabled, with their Go field names.
+const ROOT_KEYWORDS: [(&str, &str); 22] = [
     ("description", "Description"),
     ("type", "Type"),
     ("format", "Format"),
@@ -295,102 +297,108 @@ const ROOT_WORDS: [(&str, &str); 22] = [
     ("x-kubernetes-validations", "XValidations"),
 ];
 
-/// A status is checked by its own part of the schema. So the root may only have words that lose nothing by that.
-fn check_root(schema: &Place<'_>, report: &mut Report) {
+/// Validates the root of a schema. Status updates are validated against the `status` subschema alone, so the root may
+/// only use keywords that this does not bypass.
+fn check_root(schema: &Field<'_>, errs: &mut ErrorList) {
     let node = Node::new(&schema.path, schema.value);
-    let mut words = schema.value.as_object().into_iter().flatten();
-    let is_strange = |word: &str, value: &Value| {
-        let says_something = node.has_some(word) && *value != json!(false);
-        says_something && !ROOT_WORDS.iter().any(|(known, _)| *known == word)
+    let mut message = schema.value.as_object().into_iter().flatten();
+    let is_disallowed = |keyword: &str, value: &Value| {
+        let is_specified = node.has_non_empty(keyword) && *value != json!(false);
+        is_specified && !ROOT_KEYWORDS.iter().any(|(seen, _)| *seen == keyword)
     };
-    let (of, comes_first) = (node.text("type"), ["id", "$schema", "$ref"]);
-    if !of.is_empty() && of != "object" && !comes_first.iter().any(|word| node.has_some(word)) {
+    let (of, comes_first) = (node.str_value("type"), ["id", "$schema", "$ref"]);
+    if !of.is_empty()
+        && of != "object"
+        && !comes_first
+            .iter()
+            .any(|keyword| node.has_non_empty(keyword))
+    {
         let detail = "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
-        report.invalid(&schema.at("type"), detail);
-    } else if words.any(|(word, value)| is_strange(word, value)) {
-        let known = ROOT_WORDS.map(|(_, name)| name).join(" ");
+        errs.invalid(&schema.at("type"), detail);
+    } else if message.any(|(keyword, value)| is_disallowed(keyword, value)) {
+        let seen = ROOT_KEYWORDS.map(|(_, name)| name).join(" ");
         let detail = format!(
-            "only [{known}] fields are allowed at the root of the schema if the status subresource is enabled"
+            "only [{seen}] fields are allowed at the root of the schema if the status subresource is enabled"
         );
-        report.invalid(schema, detail);
+        errs.invalid(schema, detail);
     }
 }
 
-/// Rules for names, those that are wanted and those that were accepted.
-fn check_names(names: &Place<'_>, report: &mut Report) {
-    let check = |name: &Place<'_>, text: &str, words: &str, report: &mut Report| {
-        let errors = name_errors(NameRule::ServiceLabel, text);
+/// Validates `spec.names` or `status.acceptedNames`.
+fn check_names(names: &Field<'_>, errs: &mut ErrorList) {
+    let check = |name: &Field<'_>, str_value: &str, message: &str, errs: &mut ErrorList| {
+        let errors = name_errors(NameRule::ServiceLabel, str_value);
         if !errors.is_empty() {
-            report.invalid_text(name, format!("{words}{}", errors.join(",")));
+            errs.invalid_str(name, format!("{message}{}", errors.join(",")));
         }
     };
     for field in ["plural", "singular"] {
         let name = names.at(field);
         if !name.is_empty() {
-            check(&name, name.text(), "", report);
+            check(&name, name.as_str(), "", errs);
         }
     }
     for field in ["kind", "listKind"] {
         let name = names.at(field);
         if !name.is_empty() {
-            let words = "may have mixed case, but should otherwise match: ";
-            check(&name, &name.text().to_lowercase(), words, report);
+            let message = "may have mixed case, but should otherwise match: ";
+            check(&name, &name.as_str().to_lowercase(), message, errs);
         }
     }
     for name in names.at("shortNames").items() {
-        check(&name, name.text(), "", report);
+        check(&name, name.as_str(), "", errs);
     }
     let (kind, list) = (names.at("kind"), names.at("listKind"));
-    if !kind.is_empty() && kind.text() == list.text() {
-        report.invalid(&list, "kind and listKind may not be the same");
+    if !kind.is_empty() && kind.as_str() == list.as_str() {
+        errs.invalid(&list, "kind and listKind may not be the same");
     }
     for name in names.at("categories").items() {
-        check(&name, name.text(), "", report);
+        check(&name, name.as_str(), "", errs);
     }
 }
 
-/// Objects may still be stored in a version that was stored before, so it must stay.
-fn check_stored(stored: &Place<'_>, versions: &Place<'_>, report: &mut Report) {
+/// Validates `status.storedVersions`. A former storage version must stay in the spec, as objects may still use it.
+fn check_stored_versions(stored: &Field<'_>, versions: &Field<'_>, errs: &mut ErrorList) {
     if stored.is_empty() {
-        return report.invalid(stored, "must have at least one stored version");
+        return errs.invalid(stored, "must have at least one stored version");
     }
-    let known: HashMap<&str, bool> = versions
+    let seen: HashMap<&str, bool> = versions
         .items()
-        .map(|version| (version.at("name").text(), version.at("storage").is_true()))
+        .map(|version| (version.at("name").as_str(), version.at("storage").is_true()))
         .collect();
-    let listed = stored.texts();
-    for (name, is_stored) in &known {
+    let listed = stored.strings();
+    for (name, is_stored) in &seen {
         if *is_stored && !listed.contains(name) {
-            report.invalid(stored, format!("must have the storage version {name}"));
+            errs.invalid(stored, format!("must have the storage version {name}"));
         }
     }
     for version in stored.items() {
-        let name = version.text();
-        if !known.contains_key(name) {
+        let name = version.as_str();
+        if !seen.contains_key(name) {
             let detail = format!(
                 "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions \
                  until a storage migration ensures no data remains persisted in {name} and removes {name} from \
                  status.storedVersions"
             );
-            report.invalid(&version, detail);
+            errs.invalid(&version, detail);
         }
     }
 }
 
-/// Who defines kinds in a group of Kubernetes must name an approval. What is wrong already may stay so.
-fn check_approval(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    if !approval::is_protected(new.at("spec.group").text()) {
+/// Requires the approval annotation in protected groups. An unchanged approval state is always accepted.
+fn check_approval(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    if !approval::is_protected(new.at("spec.group").as_str()) {
         return;
     }
     let annotation = approval::annotation(new);
-    let (approval, words) = Approval::read(annotation.text());
-    let before = old.map(|old| Approval::read(approval::annotation(old).text()).0);
-    if before == Some(approval) {
+    let (approval, message) = Approval::parse(annotation.as_str());
+    let previous = old.map(|old| Approval::parse(approval::annotation(old).as_str()).0);
+    if previous == Some(approval) {
         return;
     }
     match approval {
-        Approval::Missing => report.required(&annotation, &words),
-        Approval::Invalid => report.invalid(&annotation, words),
+        Approval::Missing => errs.required(&annotation, &message),
+        Approval::Invalid => errs.invalid(&annotation, message),
         Approval::Approved | Approval::Bypassed => {}
     }
 }

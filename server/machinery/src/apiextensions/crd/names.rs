@@ -1,38 +1,38 @@
-//! Which names a definition gets, and what its conditions say.
+//! Computes the accepted names and the conditions of a CRD, like upstream's naming and establishing controllers.
 
 use std::collections::HashSet;
 
 use super::approval::{self, Approval};
-use super::{CLEANUP, certificates, is_true};
+use super::{CLEANUP_FINALIZER, ca_bundle, is_true};
 use crate::json::{Map, Value, json};
-use crate::scheme::kind::Kinds;
-use crate::validation::Place;
+use crate::scheme::api_resource::Scheme;
+use crate::validation::Field;
 
-/// Brings `status.acceptedNames`, `status.storedVersions` and `status.conditions` of a definition up to date. `builtin` are
-/// the kinds that ship with the binary; `others` are the other definitions of the same group. `now` is a time as RFC 3339.
+/// Updates `status.acceptedNames`, `status.storedVersions` and `status.conditions` of a CRD. `builtin` holds the
+/// built-in resources, `others` the other CRDs of the same group, and `now` is an RFC 3339 timestamp.
 ///
-/// A definition keeps the names that it has, whatever others ask for. Once established, it stays so.
-pub fn settle<'a>(
-    definition: &mut Value,
-    builtin: &Kinds,
+/// A CRD never loses an accepted name to another CRD. Once established, it stays established.
+pub fn update_status<'a>(
+    crd: &mut Value,
+    builtin: &Scheme,
     others: impl IntoIterator<Item = &'a Value>,
     now: &str,
 ) {
-    let place = Place::whole(definition);
-    let (accepted, conflict) = accept(&place, &Taken::of(&place, builtin, others));
+    let root = Field::root(crd);
+    let (accepted, conflict) = accept(&root, &UsedNames::new(&root, builtin, others));
     let mut conditions = vec![match &conflict {
         Some((reason, message)) => Condition::new("NamesAccepted", "False", reason, message),
         None => Condition::new("NamesAccepted", "True", "NoConflicts", "no conflicts found"),
     }];
-    conditions.extend(established(&place, conflict.is_none()));
-    conditions.extend(approved(&place));
-    conditions.extend(terminating(&place));
-    let stored = newly_stored(&place);
+    conditions.extend(established(&root, conflict.is_none()));
+    conditions.extend(approved(&root));
+    conditions.extend(terminating(&root));
+    let stored = newly_stored(&root);
 
-    let Some(definition) = definition.as_object_mut() else {
+    let Some(crd) = crd.as_object_mut() else {
         return;
     };
-    let status = definition.entry("status").or_insert(Value::Null);
+    let status = crd.entry("status").or_insert(Value::Null);
     if !status.is_object() {
         *status = json!({});
     }
@@ -46,83 +46,93 @@ pub fn settle<'a>(
     if !status["conditions"].is_array() {
         status["conditions"] = json!([]);
     }
-    if let Some(written) = status["conditions"].as_array_mut() {
+    if let Some(existing) = status["conditions"].as_array_mut() {
         for condition in conditions {
-            condition.write(written, now);
+            condition.write(existing, now);
         }
     }
 }
 
-/// The names of a group that are in use: those of paths and those of kinds.
+/// The resource names and kinds that are in use in a group.
 #[derive(Default)]
-struct Taken {
+struct UsedNames {
     resources: HashSet<String>,
     kinds: HashSet<String>,
 }
 
-impl Taken {
-    /// The definition's own names count, too, as they do upstream: a name cannot move from one purpose to another.
-    fn of<'a>(
-        own: &Place<'_>,
-        builtin: &Kinds,
+impl UsedNames {
+    /// As in upstream, the CRD's own names are included, so a name cannot move from one field to another.
+    fn new<'a>(
+        own: &Field<'_>,
+        builtin: &Scheme,
         others: impl IntoIterator<Item = &'a Value>,
     ) -> Self {
-        let group = own.at("spec.group").text();
-        let mut taken = Self::default();
-        for kind in builtin.all().iter().filter(|kind| kind.group == group) {
-            let names = [&kind.plural, &kind.singular].into_iter();
-            taken
-                .resources
-                .extend(names.chain(&kind.short_names).cloned());
-            taken.kinds.extend([kind.kind.clone(), kind.list_kind()]);
+        let group = own.at("spec.group").as_str();
+        let mut used = Self::default();
+        for resource in builtin
+            .all()
+            .iter()
+            .filter(|resource| resource.group == group)
+        {
+            let names = [&resource.plural, &resource.singular].into_iter();
+            used.resources
+                .extend(names.chain(&resource.short_names).cloned());
+            used.kinds
+                .extend([resource.kind.clone(), resource.list_kind()]);
         }
-        taken.add(own);
+        used.add(own);
         for other in others {
-            taken.add(&Place::whole(other));
+            used.add(&Field::root(other));
         }
-        taken
+        used
     }
 
-    fn add(&mut self, definition: &Place<'_>) {
-        let names = definition.at("status.acceptedNames");
-        let texts = |fields: [&str; 2]| fields.map(|name| names.at(name).text().to_owned());
+    fn add(&mut self, crd: &Field<'_>) {
+        let names = crd.at("status.acceptedNames");
+        let texts = |fields: [&str; 2]| fields.map(|name| names.at(name).as_str().to_owned());
         self.resources.extend(texts(["plural", "singular"]));
-        let short = names.at("shortNames").texts();
+        let short = names.at("shortNames").strings();
         self.resources.extend(short.into_iter().map(str::to_owned));
         self.kinds.extend(texts(["kind", "listKind"]));
     }
 }
 
-/// The names that a definition gets, and the last conflict: its reason, and what it is about.
-fn accept(definition: &Place<'_>, taken: &Taken) -> (Value, Option<(&'static str, String)>) {
-    let mut choice = Choice {
-        wanted: definition.at("spec.names"),
-        had: definition.at("status.acceptedNames"),
+/// Returns the accepted names, and the reason and message of the last conflict.
+fn accept(crd: &Field<'_>, used: &UsedNames) -> (Value, Option<(&'static str, String)>) {
+    let mut selection = NameSelection {
+        requested: crd.at("spec.names"),
+        previous: crd.at("status.acceptedNames"),
         accepted: Map::new(),
         conflict: None,
     };
-    let is_resource = |name: &str| taken.resources.contains(name);
-    let is_kind = |name: &str| taken.kinds.contains(name);
-    choice.one("plural", "PluralConflict", is_resource);
-    choice.one("singular", "SingularConflict", is_resource);
-    choice.short_names(is_resource);
-    choice.one("kind", "KindConflict", is_kind);
-    choice.one("listKind", "ListKindConflict", is_kind);
-    choice.put("categories", choice.wanted.at("categories").value.clone());
-    (Value::Object(choice.accepted), choice.conflict)
+    let is_resource = |name: &str| used.resources.contains(name);
+    let is_kind = |name: &str| used.kinds.contains(name);
+    selection.name_field("plural", "PluralConflict", is_resource);
+    selection.name_field("singular", "SingularConflict", is_resource);
+    selection.short_names(is_resource);
+    selection.name_field("kind", "KindConflict", is_kind);
+    selection.name_field("listKind", "ListKindConflict", is_kind);
+    selection.put(
+        "categories",
+        selection.requested.at("categories").value.clone(),
+    );
+    (Value::Object(selection.accepted), selection.conflict)
 }
 
-/// The choice between the names that a definition wants, and those that it has.
-struct Choice<'a> {
-    wanted: Place<'a>,
-    had: Place<'a>,
+/// Chooses between the requested names and the previously accepted ones.
+struct NameSelection<'a> {
+    requested: Field<'a>,
+    previous: Field<'a>,
     accepted: Map,
     conflict: Option<(&'static str, String)>,
 }
 
-impl Choice<'_> {
-    fn one(&mut self, name: &str, reason: &'static str, is_taken: impl Fn(&str) -> bool) {
-        let (new, old) = (self.wanted.at(name).text(), self.had.at(name).text());
+impl NameSelection<'_> {
+    fn name_field(&mut self, name: &str, reason: &'static str, is_taken: impl Fn(&str) -> bool) {
+        let (new, old) = (
+            self.requested.at(name).as_str(),
+            self.previous.at(name).as_str(),
+        );
         if new != old && is_taken(new) {
             self.conflict = Some((reason, in_use(new)));
             self.put(name, json!(old));
@@ -131,26 +141,26 @@ impl Choice<'_> {
         }
     }
 
-    /// Either all of them change, or none.
+    /// Accepts either all requested short names or none.
     fn short_names(&mut self, is_taken: impl Fn(&str) -> bool) {
-        let old = self.had.at("shortNames").texts();
-        let new = self.wanted.at("shortNames").texts();
-        let refused = new
+        let old = self.previous.at("shortNames").strings();
+        let new = self.requested.at("shortNames").strings();
+        let rejected = new
             .iter()
             .filter(|name| !old.contains(name) && is_taken(name));
-        let errors: Vec<String> = refused.map(|name| in_use(name)).collect();
+        let errors: Vec<String> = rejected.map(|name| in_use(name)).collect();
         self.put(
             "shortNames",
             json!(if errors.is_empty() { new } else { old }),
         );
         match &errors[..] {
             [] => {}
-            [one] => self.conflict = Some(("ShortNamesConflict", one.clone())),
+            [name_field] => self.conflict = Some(("ShortNamesConflict", name_field.clone())),
             _ => self.conflict = Some(("ShortNamesConflict", format!("[{}]", errors.join(", ")))),
         }
     }
 
-    /// Upstream writes the names that have no default even if they are empty.
+    /// Upstream serializes `plural` and `kind` even if they are empty.
     fn put(&mut self, name: &str, value: Value) {
         let is_empty = value.is_null() || value == json!([]) || value == json!("");
         if !is_empty || ["plural", "kind"].contains(&name) {
@@ -163,27 +173,27 @@ fn in_use(name: &str) -> String {
     format!("{name:?} is already in use")
 }
 
-/// The version that objects are stored in now, if it is not listed yet.
-fn newly_stored(definition: &Place<'_>) -> Option<Value> {
-    let mut versions = definition.at("spec.versions").items();
+/// Returns the storage version if it is not in `status.storedVersions` yet.
+fn newly_stored(crd: &Field<'_>) -> Option<Value> {
+    let mut versions = crd.at("spec.versions").items();
     let stored = versions.find(|version| version.at("storage").is_true())?;
-    let name = stored.at("name").text();
-    let listed = definition.at("status.storedVersions").texts();
+    let name = stored.at("name").as_str();
+    let listed = crd.at("status.storedVersions").strings();
     (!listed.contains(&name)).then(|| json!(name))
 }
 
-fn established(definition: &Place<'_>, are_names_accepted: bool) -> Option<Condition> {
+fn established(crd: &Field<'_>, are_names_accepted: bool) -> Option<Condition> {
     const TYPE: &str = "Established";
-    if is_true(definition, TYPE) {
+    if is_true(crd, TYPE) {
         return None;
     }
     if !are_names_accepted {
-        let is_there = super::condition(definition, TYPE).is_some();
+        let is_set = super::condition(crd, TYPE).is_some();
         let message = "not all names are accepted";
-        return (!is_there).then(|| Condition::new(TYPE, "False", "NotAccepted", message));
+        return (!is_set).then(|| Condition::new(TYPE, "False", "NotAccepted", message));
     }
-    let bundle = definition.at("spec.conversion.webhook.clientConfig.caBundle");
-    Some(match certificates::fault(bundle.value) {
+    let bundle = crd.at("spec.conversion.webhook.clientConfig.caBundle");
+    Some(match ca_bundle::error_message(bundle.value) {
         Some(_) => {
             let message = "The conversion webhook CABundle is invalid";
             Condition::new(TYPE, "False", "InvalidCABundle", message)
@@ -195,25 +205,25 @@ fn established(definition: &Place<'_>, are_names_accepted: bool) -> Option<Condi
     })
 }
 
-fn approved(definition: &Place<'_>) -> Option<Condition> {
-    if !approval::is_protected(definition.at("spec.group").text()) {
+fn approved(crd: &Field<'_>) -> Option<Condition> {
+    if !approval::is_protected(crd.at("spec.group").as_str()) {
         return None;
     }
-    let (approval, message) = Approval::read(approval::annotation(definition).text());
+    let (approval, message) = Approval::parse(approval::annotation(crd).as_str());
     let (status, reason) = approval.condition();
     let name = "KubernetesAPIApprovalPolicyConformant";
     Some(Condition::new(name, status, reason, &message))
 }
 
-fn terminating(definition: &Place<'_>) -> Option<Condition> {
+fn terminating(crd: &Field<'_>) -> Option<Condition> {
     const TYPE: &str = "Terminating";
-    if !definition.at("metadata.deletionTimestamp").is_there() {
+    if !crd.at("metadata.deletionTimestamp").is_set() {
         return None;
     }
-    if definition
+    if crd
         .at("metadata.finalizers")
-        .texts()
-        .contains(&CLEANUP)
+        .strings()
+        .contains(&CLEANUP_FINALIZER)
     {
         let message = "CustomResource deletion is in progress";
         return Some(Condition::new(
@@ -223,7 +233,7 @@ fn terminating(definition: &Place<'_>) -> Option<Condition> {
             message,
         ));
     }
-    Some(match is_true(definition, "Established") {
+    Some(match is_true(crd, "Established") {
         true => Condition::new(
             TYPE,
             "False",
@@ -239,7 +249,7 @@ fn terminating(definition: &Place<'_>) -> Option<Condition> {
     })
 }
 
-/// A condition as it should be.
+/// The desired state of a condition.
 struct Condition {
     name: &'static str,
     status: &'static str,
@@ -257,9 +267,11 @@ impl Condition {
         }
     }
 
-    /// Writes it in the place of the old one of its type. The time changes only with the status.
+    /// Adds the condition or updates the one of the same type. `lastTransitionTime` only changes with the status.
     fn write(self, conditions: &mut Vec<Value>, now: &str) {
-        let old = conditions.iter_mut().find(|one| one["type"] == self.name);
+        let old = conditions
+            .iter_mut()
+            .find(|name_field| name_field["type"] == self.name);
         let time = match &old {
             Some(old) if old["status"] == self.status && old["lastTransitionTime"].is_string() => {
                 old["lastTransitionTime"].clone()
@@ -276,7 +288,7 @@ impl Condition {
         match old {
             Some(old) => {
                 let Value::Object(new) = new else { return };
-                // What others have added to the condition stays.
+                // Preserve fields that other clients have added.
                 match old.as_object_mut() {
                     Some(old) => old.extend(new),
                     None => *old = Value::Object(new),

@@ -1,129 +1,131 @@
-//! A part of a schema and where it is: what the rules for schemas read, and what their errors name.
+//! A cursor into an OpenAPI schema that tracks its field path for errors.
 
 use crate::json::Value;
-use crate::validation::Place;
+use crate::validation::Field;
 
-static NOTHING: Value = Value::Null;
+static NULL: Value = Value::Null;
 
-/// The longest name of a place in an error. Names of properties may be as long as a request.
-const LONGEST: usize = 4000;
+/// The maximum length of a field path in an error. Property names can be as long as the request.
+const MAX_PATH_LEN: usize = 4000;
 
-/// A part of a schema. A large definition has ten thousands of them, so where it is becomes text only for errors.
+/// A node of a schema. A large CRD has tens of thousands, so the path is only formatted for errors.
 ///
-/// Schemas are walked by recursion: they are no deeper than what [`crate::serializer::decode`] accepts.
+/// Recursion over schemas is safe, because [`crate::serializer::decode`] limits their depth.
 #[derive(Clone, Copy)]
 pub(super) struct Node<'a> {
     pub(super) value: &'a Value,
-    above: Option<&'a Node<'a>>,
-    part: Part<'a>,
+    parent: Option<&'a Node<'a>>,
+    segment: Segment<'a>,
 }
 
 #[derive(Clone, Copy)]
-enum Part<'a> {
-    Word(&'a str),
+enum Segment<'a> {
+    Keyword(&'a str),
     Key(&'a str),
     Index(usize),
 }
 
 impl<'a> Node<'a> {
-    /// A whole schema at a place.
+    /// Creates the root node of the schema at `path`.
     pub(super) fn new(path: &'a str, value: &'a Value) -> Self {
         Self {
             value,
-            above: None,
-            part: Part::Word(path),
+            parent: None,
+            segment: Segment::Keyword(path),
         }
     }
 
-    fn below<'b>(&'b self, value: Option<&'b Value>, part: Part<'b>) -> Node<'b> {
+    fn child<'b>(&'b self, value: Option<&'b Value>, segment: Segment<'b>) -> Node<'b> {
         Node {
-            value: value.unwrap_or(&NOTHING),
-            above: Some(self),
-            part,
+            value: value.unwrap_or(&NULL),
+            parent: Some(self),
+            segment,
         }
     }
 
-    /// What a word of the schema says, such as `items`.
-    pub(super) fn at<'b>(&'b self, word: &'b str) -> Node<'b> {
-        self.below(self.value.get(word), Part::Word(word))
+    /// Returns the child under a keyword, such as `items`.
+    pub(super) fn at<'b>(&'b self, keyword: &'b str) -> Node<'b> {
+        self.child(self.value.get(keyword), Segment::Keyword(keyword))
     }
 
-    /// An entry of a map, such as one of `properties`.
+    /// Returns an entry of a map, such as `properties`.
     pub(super) fn key<'b>(&'b self, key: &'b str) -> Node<'b> {
-        self.below(self.value.get(key), Part::Key(key))
+        self.child(self.value.get(key), Segment::Key(key))
     }
 
-    /// An item of a list, such as one of `allOf`.
+    /// Returns an item of a list, such as `allOf`.
     pub(super) fn item(&self, index: usize) -> Node<'_> {
-        self.below(self.value.item(index), Part::Index(index))
+        self.child(self.value.item(index), Segment::Index(index))
     }
 
-    /// All items of a list.
+    /// Returns the items of a list.
     pub(super) fn items(&self) -> impl Iterator<Item = Node<'_>> {
         let count = self.value.as_array().map_or(0, Vec::len);
         (0..count).map(move |index| self.item(index))
     }
 
-    /// All entries of a map, with their names.
+    /// Returns the entries of a map with their keys.
     pub(super) fn entries(&self) -> impl Iterator<Item = (&str, Node<'_>)> {
         let entries = self.value.as_object().into_iter().flatten();
-        entries.map(move |(key, value)| (key.as_str(), self.below(Some(value), Part::Key(key))))
+        entries.map(move |(key, value)| (key.as_str(), self.child(Some(value), Segment::Key(key))))
     }
 
-    /// The text that a word has; empty if there is none.
-    pub(super) fn text(&self, word: &str) -> &'a str {
-        self.get(word).as_str().unwrap_or_default()
+    /// Returns the string value of a keyword, or `""`.
+    pub(super) fn str_value(&self, keyword: &str) -> &'a str {
+        self.get(keyword).as_str().unwrap_or_default()
     }
 
-    /// Whether a word is there and `true`.
-    pub(super) fn is_true(&self, word: &str) -> bool {
-        self.get(word).as_bool() == Some(true)
+    /// Returns whether a keyword is `true`.
+    pub(super) fn is_true(&self, keyword: &str) -> bool {
+        self.get(keyword).as_bool() == Some(true)
     }
 
-    /// Whether a word is there.
-    pub(super) fn has(&self, word: &str) -> bool {
-        !self.get(word).is_null()
+    /// Returns whether a keyword is set.
+    pub(super) fn has(&self, keyword: &str) -> bool {
+        !self.get(keyword).is_null()
     }
 
-    /// Whether a word is there and has something in it.
-    pub(super) fn has_some(&self, word: &str) -> bool {
-        match self.get(word) {
+    /// Returns whether a keyword is set and not empty.
+    pub(super) fn has_non_empty(&self, keyword: &str) -> bool {
+        match self.get(keyword) {
             Value::Null => false,
             Value::Array(items) => !items.is_empty(),
             Value::Object(entries) => !entries.is_empty(),
-            Value::String(text) => !text.is_empty(),
+            Value::String(str_value) => !str_value.is_empty(),
             _ => true,
         }
     }
 
-    /// The value of a word; null if it is not there.
-    pub(super) fn get(&self, word: &str) -> &'a Value {
-        self.value.get(word).unwrap_or(&NOTHING)
+    /// Returns the value of a keyword, or null.
+    pub(super) fn get(&self, keyword: &str) -> &'a Value {
+        self.value.get(keyword).unwrap_or(&NULL)
     }
 
-    /// Whether there is anything here.
-    pub(super) fn is_there(&self) -> bool {
+    /// Returns whether this node exists.
+    pub(super) fn is_set(&self) -> bool {
         !self.value.is_null()
     }
 
-    /// Where it is.
+    /// Formats the field path.
     pub(super) fn path(&self) -> String {
-        let mut parts = Vec::new();
+        let mut segments = Vec::new();
         let mut node = Some(self);
-        while let Some(one) = node {
-            parts.push(one.part);
-            node = one.above;
+        while let Some(item) = node {
+            segments.push(item.segment);
+            node = item.parent;
         }
         let mut path = String::new();
-        for part in parts.into_iter().rev() {
-            match part {
-                Part::Word(word) if path.is_empty() => path.push_str(word),
-                Part::Word(word) => path.extend([".", word]),
-                Part::Key(key) => path.extend(["[", key, "]"]),
-                Part::Index(index) => path.push_str(&format!("[{index}]")),
+        for segment in segments.into_iter().rev() {
+            match segment {
+                Segment::Keyword(keyword) if path.is_empty() => path.push_str(keyword),
+                Segment::Keyword(keyword) => path.extend([".", keyword]),
+                Segment::Key(key) => path.extend(["[", key, "]"]),
+                Segment::Index(index) => path.push_str(&format!("[{index}]")),
             }
-            if path.len() > LONGEST {
-                let end = (0..=LONGEST).rev().find(|end| path.is_char_boundary(*end));
+            if path.len() > MAX_PATH_LEN {
+                let end = (0..=MAX_PATH_LEN)
+                    .rev()
+                    .find(|end| path.is_char_boundary(*end));
                 path.truncate(end.unwrap_or(0));
                 return path + "…";
             }
@@ -131,49 +133,52 @@ impl<'a> Node<'a> {
         path
     }
 
-    /// The same for reports.
-    pub(super) fn place(&self) -> Place<'a> {
-        Place {
+    /// Converts the node to a [`Field`], for reporting an error.
+    pub(super) fn place(&self) -> Field<'a> {
+        Field {
             path: self.path(),
             value: self.value,
         }
     }
 }
 
-/// Looks at a schema and all schemas in it, also those that only restrict values, until it finds something.
-pub(super) fn find<T>(schema: &Value, mut wanted: impl FnMut(&Node<'_>) -> Option<T>) -> Option<T> {
-    let mut open = vec![schema];
-    while let Some(value) = open.pop() {
+/// Visits a schema and all of its subschemas, including those of value validations, until the callback returns `Some`.
+pub(super) fn find<T>(
+    schema: &Value,
+    mut predicate: impl FnMut(&Node<'_>) -> Option<T>,
+) -> Option<T> {
+    let mut stack = vec![schema];
+    while let Some(value) = stack.pop() {
         if !value.is_object() {
             continue;
         }
         let node = Node::new("", value);
-        if let Some(found) = wanted(&node) {
+        if let Some(found) = predicate(&node) {
             return Some(found);
         }
-        for word in ["not", "additionalProperties", "additionalItems"] {
-            open.push(node.get(word));
+        for keyword in ["not", "additionalProperties", "additionalItems"] {
+            stack.push(node.get(keyword));
         }
-        for word in ["allOf", "anyOf", "oneOf", "items"] {
-            open.extend(node.get(word).as_array().into_iter().flatten());
+        for keyword in ["allOf", "anyOf", "oneOf", "items"] {
+            stack.extend(node.get(keyword).as_array().into_iter().flatten());
         }
-        for word in [
+        for keyword in [
             "properties",
             "patternProperties",
             "definitions",
             "dependencies",
         ] {
-            let entries = node.get(word).as_object().into_iter();
-            open.extend(entries.flat_map(|map| map.values()));
+            let entries = node.get(keyword).as_object().into_iter();
+            stack.extend(entries.flat_map(|map| map.values()));
         }
-        open.push(node.get("items"));
+        stack.push(node.get("items"));
     }
     None
 }
 
-/// Whether a schema, or one in it, has some property.
-pub(super) fn any(schema: &Value, wanted: impl Fn(&Node<'_>) -> bool) -> bool {
-    find(schema, |node| wanted(node).then_some(())).is_some()
+/// Returns whether a schema or any of its subschemas matches a predicate.
+pub(super) fn any(schema: &Value, predicate: impl Fn(&Node<'_>) -> bool) -> bool {
+    find(schema, |node| predicate(node).then_some(())).is_some()
 }
 
 #[cfg(test)]
@@ -182,20 +187,20 @@ mod tests {
     use crate::json::json;
 
     #[test]
-    fn a_node_knows_where_it_is() {
+    fn node_tracks_its_path() {
         let schema = json!({ "properties": { "a.b": { "allOf": [{ "type": "x" }] } } });
-        let whole = Node::new("spec.validation", &schema);
-        let properties = whole.at("properties");
+        let root = Node::new("spec.validation", &schema);
+        let properties = root.at("properties");
         let (name, property) = properties.entries().next().unwrap();
         assert_eq!(name, "a.b");
         let all = property.at("allOf");
         let first = all.item(0);
-        assert_eq!(first.text("type"), "x");
+        assert_eq!(first.str_value("type"), "x");
         assert_eq!(
             first.at("type").path(),
             "spec.validation.properties[a.b].allOf[0].type"
         );
-        let long = "ä".repeat(LONGEST);
-        assert!(whole.key(&long).path().len() < LONGEST + 4);
+        let long = "ä".repeat(MAX_PATH_LEN);
+        assert!(root.key(&long).path().len() < MAX_PATH_LEN + 4);
     }
 }

@@ -1,13 +1,14 @@
-//! Structural schemas: the type of every value is known without looking at what only restricts values.
+//! Checks that a schema is structural: the type of every value is known without looking at value validations.
 //!
-//! `allOf`, `anyOf`, `oneOf` and `not` may therefore restrict a value, but not say what it is: see `restrictions`.
+//! `allOf`, `anyOf`, `oneOf` and `not` may constrain a value but not define it; see `value_validation`.
 
 use super::node::Node;
-use super::restrictions::{self, has_int_or_string};
+use super::value_validation;
+use super::value_validation::has_int_or_string;
 use crate::json::{Value, json};
-use crate::validation::Report;
+use crate::validation::ErrorList;
 
-/// Where a part of a schema is: that decides what may be there, and what errors say.
+/// The position of a node, which determines the allowed keywords and the error messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Level {
     Root,
@@ -15,15 +16,15 @@ enum Level {
     Field,
 }
 
-/// What keeps a schema from being structural. Errors are sorted, as upstream sorts them.
-pub(super) fn check(schema: &Node<'_>, report: &mut Report) {
-    let mut found = Report::default();
-    check_part(schema, Level::Root, &mut found);
-    restrictions::check_complete(schema, &mut found);
-    report.add_sorted(found);
+/// Reports why a schema is not structural. The errors are sorted, as in upstream.
+pub(super) fn check(schema: &Node<'_>, errs: &mut ErrorList) {
+    let mut found = ErrorList::default();
+    check_node(schema, Level::Root, &mut found);
+    value_validation::check_complete(schema, &mut found);
+    errs.add_sorted(found);
 }
 
-/// Words that a structural schema cannot have at all.
+/// The keywords that a structural schema does not support.
 const UNSUPPORTED: [(&str, &str); 7] = [
     ("id", "OpenAPIV3Schema 'id' is not supported"),
     ("$schema", "OpenAPIV3Schema 'schema' is not supported"),
@@ -46,13 +47,15 @@ const UNSUPPORTED: [(&str, &str); 7] = [
     ),
 ];
 
-/// Why a schema cannot be read as a structural one. Most reasons are errors of their own, which say where they are, so
-/// upstream reports this only if there is no other error.
+/// Returns why a schema cannot be converted to a structural one. Most causes also produce an error with a precise field
+/// path, so upstream only reports this if there is no other error.
 pub(super) fn unsupported(schema: &Value) -> Option<&'static str> {
     super::node::find(schema, |node| {
-        let word = UNSUPPORTED.iter().find(|(word, _)| node.has_some(word));
-        if let Some((_, words)) = word {
-            return Some(*words);
+        let keyword = UNSUPPORTED
+            .iter()
+            .find(|(keyword, _)| node.has_non_empty(keyword));
+        if let Some((_, message)) = keyword {
+            return Some(*message);
         }
         if node
             .get("items")
@@ -61,72 +64,72 @@ pub(super) fn unsupported(schema: &Value) -> Option<&'static str> {
         {
             return Some("OpenAPIV3Schema 'items' must be a schema, but is an array");
         }
-        let is_closed = *node.get("x-kubernetes-preserve-unknown-fields") == Value::Bool(false);
-        is_closed.then_some(
+        let is_false = *node.get("x-kubernetes-preserve-unknown-fields") == Value::Bool(false);
+        is_false.then_some(
             "internal error: 'x-kubernetes-preserve-unknown-fields' must be true or undefined",
         )
     })
 }
 
-/// Whether a schema is structural.
+/// Returns whether a schema is structural.
 pub(super) fn is_structural(schema: &Value) -> bool {
-    let mut report = Report::default();
+    let mut errs = ErrorList::default();
     if unsupported(schema).is_none() {
-        check(&Node::new("", schema), &mut report);
-        return report.len() == 0;
+        check(&Node::new("", schema), &mut errs);
+        return errs.len() == 0;
     }
     false
 }
 
-fn check_part(node: &Node<'_>, level: Level, report: &mut Report) {
+fn check_node(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
     let (items, properties) = (node.at("items"), node.at("properties"));
-    if node.text("type") == "array" && !items.is_there() {
-        report.required(&items.place(), "must be specified");
+    if node.str_value("type") == "array" && !items.is_set() {
+        errs.required(&items.place(), "must be specified");
     }
-    if items.is_there() {
-        check_part(&items, Level::Item, report);
+    if items.is_set() {
+        check_node(&items, Level::Item, errs);
     }
     for (_, property) in properties.entries() {
-        check_part(&property, Level::Field, report);
+        check_node(&property, Level::Field, errs);
     }
-    let others = node.at("additionalProperties");
-    if others.is_there() && level == Level::Root {
-        report.forbidden(&others.place(), "must not be used at the root");
+    let additional = node.at("additionalProperties");
+    if additional.is_set() && level == Level::Root {
+        errs.forbidden(&additional.place(), "must not be used at the root");
     }
-    if others.value.is_object() {
-        check_part(&others, Level::Field, report);
+    if additional.value.is_object() {
+        check_node(&additional, Level::Field, errs);
     }
-    check_extensions(node, report);
-    restrictions::check(node, has_int_or_string(node), report);
-    check_type(node, level, report);
-    check_object(node, level, report);
+    check_extensions(node, errs);
+    value_validation::check(node, has_int_or_string(node), errs);
+    check_type(node, level, errs);
+    check_object(node, level, errs);
 }
 
-fn check_extensions(node: &Node<'_>, report: &mut Report) {
+fn check_extensions(node: &Node<'_>, errs: &mut ErrorList) {
     if !node.is_true("x-kubernetes-int-or-string") {
         return;
     }
-    for word in [
+    for keyword in [
         "x-kubernetes-preserve-unknown-fields",
         "x-kubernetes-embedded-resource",
     ] {
-        if node.is_true(word) {
+        if node.is_true(keyword) {
             let detail = "must be false if x-kubernetes-int-or-string is true";
-            report.invalid(&node.at(word).place(), detail);
+            errs.invalid(&node.at(keyword).place(), detail);
         }
     }
 }
 
-fn check_type(node: &Node<'_>, level: Level, report: &mut Report) {
-    let (of, name) = (node.at("type"), node.text("type"));
+fn check_type(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
+    let (type_node, name) = (node.at("type"), node.str_value("type"));
     let is_embedded = node.is_true("x-kubernetes-embedded-resource");
     let may_be_missing = node.is_true("x-kubernetes-int-or-string")
         || node.is_true("x-kubernetes-preserve-unknown-fields");
     if is_embedded && name != "object" {
         let detail = "must be object if x-kubernetes-embedded-resource is true";
         match name {
-            "" => report.required(&of.place(), detail),
-            _ => report.invalid(&of.place(), detail),
+            "" => errs.required(&type_node.place(), detail),
+            _ => errs.invalid(&type_node.place(), detail),
         }
     } else if name.is_empty() && !may_be_missing {
         let detail = match level {
@@ -134,56 +137,56 @@ fn check_type(node: &Node<'_>, level: Level, report: &mut Report) {
             Level::Item => "must not be empty for specified array items",
             Level::Field => "must not be empty for specified object fields",
         };
-        report.required(&of.place(), detail);
+        errs.required(&type_node.place(), detail);
     }
     if is_embedded && node.has("additionalProperties") {
         let detail = "must not be used if x-kubernetes-embedded-resource is set";
-        report.forbidden(&node.at("additionalProperties").place(), detail);
+        errs.forbidden(&node.at("additionalProperties").place(), detail);
     }
     if level == Level::Root && !name.is_empty() && name != "object" {
-        report.invalid(&of.place(), "must be object at the root");
+        errs.invalid(&type_node.place(), "must be object at the root");
     }
 }
 
-/// Whole objects, at the root or embedded, have the fields that all objects have.
-fn check_object(node: &Node<'_>, level: Level, report: &mut Report) {
+/// Validates `apiVersion`, `kind` and `metadata` at the root and in embedded resources.
+fn check_object(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
     let is_embedded = node.is_true("x-kubernetes-embedded-resource");
-    let is_whole = level == Level::Root || is_embedded;
+    let is_resource = level == Level::Root || is_embedded;
     let properties = node.at("properties");
     for name in ["kind", "apiVersion"] {
         let property = properties.key(name);
-        if is_whole && property.is_there() && property.text("type") != "string" {
-            report.invalid_text(&property.at("type").place(), "must be string");
+        if is_resource && property.is_set() && property.str_value("type") != "string" {
+            errs.invalid_str(&property.at("type").place(), "must be string");
         }
     }
     let metadata = properties.key("metadata");
-    if metadata.is_there() {
-        if is_whole && metadata.text("type") != "object" {
-            report.invalid_text(&metadata.at("type").place(), "must be object");
+    if metadata.is_set() {
+        if is_resource && metadata.str_value("type") != "object" {
+            errs.invalid_str(&metadata.at("type").place(), "must be object");
         }
         if level == Level::Root && !has_only_names(&metadata) {
             let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
-            report.forbidden(&metadata.place(), detail);
+            errs.forbidden(&metadata.place(), detail);
         }
     }
-    let is_open = node.is_true("x-kubernetes-preserve-unknown-fields");
-    if is_embedded && !is_open && !node.has_some("properties") {
+    let preserves_unknown = node.is_true("x-kubernetes-preserve-unknown-fields");
+    if is_embedded && !preserves_unknown && !node.has_non_empty("properties") {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
                       x-kubernetes-preserve-unknown-fields";
-        report.required(&properties.place(), detail);
+        errs.required(&properties.place(), detail);
     }
 }
 
-/// Whether a schema of metadata only says something about names.
+/// Returns whether the schema of `metadata` only constrains `name` and `generateName`.
 fn has_only_names(metadata: &Node<'_>) -> bool {
-    let mut words = metadata.value.as_object().into_iter().flatten();
-    words.all(|(word, value)| match word.as_str() {
+    let mut message = metadata.value.as_object().into_iter().flatten();
+    message.all(|(keyword, value)| match keyword.as_str() {
         "type" | "default" => true,
         "properties" => {
             let mut names = value.as_object().into_iter().flat_map(|map| map.keys());
             names.all(|name| name == "name" || name == "generateName")
         }
         "additionalProperties" | "items" => value.is_null(),
-        _ => *value == json!(false) || *value == json!(0) || !metadata.has_some(word),
+        _ => *value == json!(false) || *value == json!(0) || !metadata.has_non_empty(keyword),
     })
 }

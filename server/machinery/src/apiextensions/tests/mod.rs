@@ -1,28 +1,28 @@
-//! What happens to custom objects, compared with what upstream does to them.
+//! Tests of pruning, defaulting and validation of custom resources against upstream's behavior.
 
+mod edge_cases;
 mod recorded;
-mod texts;
-mod walks;
+mod strings;
 
-use super::Custom;
+use super::CrdInfo;
 use crate::json::{Value, json};
 
-/// A kind whose objects have this schema.
-fn custom(document: &Value) -> Custom {
-    Custom {
-        definition: "things.example.com".to_owned(),
+/// Returns a CRD with this schema.
+fn custom(document: &Value) -> CrdInfo {
+    CrdInfo {
+        crd_name: "things.example.com".to_owned(),
         revision: 1,
-        schema: super::Document::of(document),
-        ..Custom::default()
+        schema: super::LazySchema::new(document),
+        ..CrdInfo::default()
     }
 }
 
-/// A kind whose `spec` has this schema.
-fn with_spec(document: &Value) -> Custom {
+/// Returns a CRD whose `spec` has this schema.
+fn with_spec(document: &Value) -> CrdInfo {
     custom(&json!({ "type": "object", "properties": { "spec": document } }))
 }
 
-/// An object with this `spec`.
+/// Returns an object with this `spec`.
 fn object(spec: &Value) -> Value {
     json!({
         "apiVersion": "example.com/v1", "kind": "Thing", "metadata": { "name": "a" }, "spec": spec,

@@ -1,9 +1,11 @@
-//! Plays the cases of `recorded.yaml`: schemas and objects, and what upstream's packages (v0.37.2) made of them.
+//! Replays `recorded.yaml`: schemas and objects, with the results of upstream's packages (v0.37.2).
 
 use serde::Deserialize;
 
 use super::{custom, object, with_spec};
-use crate::apiextensions::{conform, created, fill, updated};
+use crate::apiextensions::{
+    apply_defaults, coerce, validate_custom_resource, validate_custom_resource_update,
+};
 use crate::json::Value;
 use crate::meta::status::FieldError;
 
@@ -11,30 +13,35 @@ use crate::meta::status::FieldError;
 #[serde(deny_unknown_fields)]
 struct Case {
     name: String,
-    /// Schema and values are those of the whole object, not of `spec`.
+    /// Whether the schema and values describe the whole object instead of `spec`.
     #[serde(default)]
     whole: bool,
     schema: Value,
     value: Value,
     /// The object before an update.
     old: Option<Value>,
-    /// The update is one of the status.
+    /// Whether the update goes to the `status` subresource.
     #[serde(default)]
     status: bool,
-    /// Why the object cannot be read.
+    /// The expected decoding error.
     refused: Option<String>,
     /// The paths of unknown fields.
     #[serde(default)]
     unknown: Vec<String>,
-    /// What is stored, if it is not the same.
+    /// The stored value, if it differs from the input.
     kept: Option<Value>,
-    /// In any order: upstream's changes from run to run.
+    /// Unordered, because upstream's order is not deterministic.
     #[serde(default)]
     errors: Vec<String>,
 }
 
 fn line(error: &FieldError) -> String {
-    format!("{} {}: {}", error.fault.reason(), error.field, error.body())
+    format!(
+        "{} {}: {}",
+        error.error_type.reason(),
+        error.field,
+        error.body()
+    )
 }
 
 fn sorted(mut lines: Vec<String>) -> Vec<String> {
@@ -43,12 +50,12 @@ fn sorted(mut lines: Vec<String>) -> Vec<String> {
 }
 
 #[test]
-fn custom_objects_are_treated_as_upstream_treats_them() {
+fn custom_resources_behave_as_in_upstream() {
     let cases: Vec<Case> = serde_saphyr::from_str(include_str!("recorded.yaml")).unwrap();
     for case in cases {
         let name = &case.name;
-        let make = if case.whole { custom } else { with_spec };
-        let kind = make(&case.schema);
+        let build = if case.whole { custom } else { with_spec };
+        let resource = build(&case.schema);
         let whole = |value: &Value| {
             if case.whole {
                 value.clone()
@@ -56,34 +63,34 @@ fn custom_objects_are_treated_as_upstream_treats_them() {
                 object(value)
             }
         };
-        let decoded = match (conform(&kind, whole(&case.value)), &case.refused) {
+        let decoded = match (coerce(&resource, whole(&case.value)), &case.refused) {
             (Ok(decoded), None) => decoded,
-            (Err(status), Some(why)) => {
+            (Err(status), Some(message)) => {
                 let start = r#"Thing in version "v1" cannot be handled as a Thing: "#;
-                assert_eq!(status.message, format!("{start}{why}"), "{name}");
+                assert_eq!(status.message, format!("{start}{message}"), "{name}");
                 continue;
             }
-            (result, why) => panic!("{name}: {result:?}, expected {why:?}"),
+            (result, message) => panic!("{name}: {result:?}, expected {message:?}"),
         };
         let unknown = case.unknown.iter();
         let unknown: Vec<String> = unknown
             .map(|path| format!("unknown field \"{path}\""))
             .collect();
-        assert_eq!(decoded.faults, unknown, "{name}");
+        assert_eq!(decoded.strict_errors, unknown, "{name}");
         let mut new = decoded.value;
-        assert!(fill(&kind, &mut new));
+        assert!(apply_defaults(&resource, &mut new));
         assert_eq!(
             new,
             whole(case.kept.as_ref().unwrap_or(&case.value)),
             "{name}"
         );
         let errors = match &case.old {
-            None => created(&kind, &new),
+            None => validate_custom_resource(&resource, &new),
             Some(old) => {
-                let mut old = conform(&kind, whole(old)).unwrap().value;
-                assert!(fill(&kind, &mut old));
+                let mut old = coerce(&resource, whole(old)).unwrap().value;
+                assert!(apply_defaults(&resource, &mut old));
                 let subresource = if case.status { "status" } else { "" };
-                updated(&kind, &new, &old, subresource)
+                validate_custom_resource_update(&resource, &new, &old, subresource)
             }
         };
         let errors = errors.iter().map(line).collect();

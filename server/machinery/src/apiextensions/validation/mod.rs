@@ -1,94 +1,98 @@
-//! Checks custom objects against their schema.
+//! Validates custom resources against their schema.
 //!
-//! - `walk`: types and value validations; `numbers`: those of numbers; `alternatives`: several schemas for one value;
-//!   `report`: their errors in upstream's words;
-//! - `before`: what of an object was there before, so that old errors can be tolerated;
-//! - `objects`: objects of Kubernetes inside of others; `keys`: lists whose items must differ; `scale`: the numbers that
-//!   the subresource `scale` shows;
-//! - `expressions`: rules in CEL, which come last.
+//! - `validator`: types and value validations, with `numbers` and `combinators`;
+//! - `errors`: collects errors in upstream's format;
+//! - `correlation`: finds the old values for ratcheting;
+//! - `embedded`, `list_type`, `scale`: embedded resources, set and map lists, and the `scale` subresource;
+//! - `cel_evaluation`: the CEL rules, which run last.
 
-mod alternatives;
-mod before;
-mod expressions;
-mod keys;
+mod cel_evaluation;
+mod combinators;
+mod correlation;
+mod embedded;
+mod errors;
+mod list_type;
 mod numbers;
-mod objects;
-mod report;
 mod scale;
-mod walk;
+mod validator;
 
-use before::Before;
-pub use expressions::follow_rules;
-pub(super) use expressions::of_default;
-use walk::Walk;
+pub use cel_evaluation::validate_cel_rules;
+pub(super) use cel_evaluation::validate_default;
+use correlation::OldValue;
+use validator::Validator;
 
-use super::Custom;
-use super::place::Place;
-use super::rules::{Said, field};
+use super::CrdInfo;
 use crate::json::Value;
 use crate::meta::status::FieldError;
 use crate::scheme::schema::Schema;
+use crate::scheme::schema::constraints::{FieldLookup, field};
+use crate::scheme::schema::path::FieldPath;
 
-/// The errors of a new object.
-pub fn created(custom: &Custom, object: &Value) -> Vec<FieldError> {
-    let mut walk = Walk::default();
-    walk.part(object, &custom.schema, None, &Place::Root);
-    let mut errors = walk.into_errors();
-    scale::check_wanted(custom, object, &mut errors);
-    scale::check_current(custom, object, &mut errors);
-    errors.extend(objects::errors(&custom.schema, object));
-    errors.extend(keys::errors(&custom.schema, object));
+/// Validates a new custom resource.
+pub fn validate_custom_resource(custom: &CrdInfo, object: &Value) -> Vec<FieldError> {
+    let mut validator = Validator::default();
+    validator.ratcheted_value(object, &custom.schema, None, &FieldPath::Root);
+    let mut errors = validator.into_errors();
+    scale::check_spec_replicas(custom, object, &mut errors);
+    scale::check_status_replicas(custom, object, &mut errors);
+    errors.extend(embedded::errors(&custom.schema, object));
+    errors.extend(list_type::errors(&custom.schema, object));
     errors
 }
 
-/// The errors of a changed object. What was wrong before, and has not changed, is no error. `subresource` is the one that
-/// was written, or empty.
-pub fn updated(custom: &Custom, new: &Value, old: &Value, subresource: &str) -> Vec<FieldError> {
+/// Validates an update of a custom resource. Errors in unchanged values are ratcheted. `subresource` is the subresource
+/// that was written, or empty.
+pub fn validate_custom_resource_update(
+    custom: &CrdInfo,
+    new: &Value,
+    old: &Value,
+    subresource: &str,
+) -> Vec<FieldError> {
     let is_status = subresource == "status";
     let mut errors = if is_status {
-        changed_status(custom, new, old)
+        validate_status(custom, new, old)
     } else {
-        changed(&custom.schema, new, Some(old), "")
+        validate_ratcheted(&custom.schema, new, Some(old), "")
     };
     if !is_status {
-        scale::check_wanted(custom, new, &mut errors);
+        scale::check_spec_replicas(custom, new, &mut errors);
     }
-    scale::check_current(custom, new, &mut errors);
+    scale::check_status_replicas(custom, new, &mut errors);
     if !is_status {
-        errors.extend(objects::errors(&custom.schema, new));
+        errors.extend(embedded::errors(&custom.schema, new));
     }
-    let repeated = keys::errors(&custom.schema, new);
-    if !repeated.is_empty() && keys::errors(&custom.schema, old).is_empty() {
-        errors.extend(repeated);
+    let duplicates = list_type::errors(&custom.schema, new);
+    if !duplicates.is_empty() && list_type::errors(&custom.schema, old).is_empty() {
+        errors.extend(duplicates);
     }
     errors
 }
 
-/// Of the status, upstream checks only the status.
-fn changed_status(custom: &Custom, new: &Value, old: &Value) -> Vec<FieldError> {
+/// Validates only `status`, as upstream does for status updates.
+fn validate_status(custom: &CrdInfo, new: &Value, old: &Value) -> Vec<FieldError> {
     match (new.get("status"), field(&custom.schema, "status")) {
-        (Some(status), Said::Schema(schema)) => {
-            changed(schema, status, old.get("status"), "status")
+        (Some(status), FieldLookup::Schema(schema)) => {
+            validate_ratcheted(schema, status, old.get("status"), "status")
         }
         _ => Vec::new(),
     }
 }
 
-/// The old value matters only if there are errors.
-fn changed(
+/// Validates with ratcheting. The old value is only consulted if there are errors.
+fn validate_ratcheted(
     schema: &Schema,
     new: &Value,
     old: Option<&Value>,
     base: &'static str,
 ) -> Vec<FieldError> {
-    let mut walk = Walk::below(base);
-    walk.part(new, schema, None, &Place::Root);
-    let errors = walk.into_errors();
+    let mut validator = Validator::child(base);
+    validator.ratcheted_value(new, schema, None, &FieldPath::Root);
+    let errors = validator.into_errors();
     let Some(old) = old.filter(|_| !errors.is_empty()) else {
         return errors;
     };
-    let mut walk = Walk::below(base);
-    let before = Before { value: old, schema };
-    walk.part(new, schema, Some(before), &Place::Root);
-    walk.into_errors()
+    let mut validator = Validator::child(base);
+    let old_value = OldValue { value: old, schema };
+    validator.ratcheted_value(new, schema, Some(old_value), &FieldPath::Root);
+    validator.into_errors()
 }

@@ -1,79 +1,79 @@
-//! Checks numbers against their bounds.
+//! Validates numbers.
 
-use super::report::Report;
-use crate::apiextensions::place::Place;
-use crate::apiextensions::rules::{Bound, Rules};
+use super::errors::ErrorCollector;
 use crate::json::{Number, Value};
-use crate::meta::status::{Fault, printed};
+use crate::meta::status::{ErrorType, format_float};
+use crate::scheme::schema::constraints::{Bound, Constraints};
+use crate::scheme::schema::path::FieldPath;
 use crate::scheme::schema::{Schema, Shape};
 
-/// Whole numbers up to here are exact as floating-point numbers.
-const EXACT: f64 = 9_007_199_254_740_991.0;
+/// The largest integer up to which all integers are exact as `f64`.
+const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
-/// Whether upstream takes a number for a whole one: it may be a little beside.
-pub(super) fn is_whole(number: f64) -> bool {
+/// Returns whether upstream considers a float an integer, which allows a small relative error.
+pub(super) fn is_integer(number: f64) -> bool {
     let rounded = number.round();
     let is_near = (number - rounded).abs() < 1e-9 * rounded.abs();
-    number.abs() <= EXACT && (number == rounded || is_near)
+    number.abs() <= MAX_SAFE_INTEGER && (number == rounded || is_near)
 }
 
-/// Checks the range of the type, the factor and the bounds.
+/// Validates the range of the type, `multipleOf`, `minimum` and `maximum`.
 pub(super) fn check(
     number: &Number,
     value: &Value,
     schema: &Schema,
-    place: &Place<'_>,
-    report: &mut Report,
+    at: &FieldPath<'_>,
+    errs: &mut ErrorCollector,
 ) {
-    let rules = schema.rules.as_deref();
-    if rules.is_none() && number.is_i64() {
+    let constraints = schema.constraints.as_deref();
+    if constraints.is_none() && number.is_i64() {
         return;
     }
-    let kind = Kind::of(schema, rules);
-    let real = number.as_f64().unwrap_or_default();
+    let number_type = NumberType::new(schema, constraints);
+    let float = number.as_f64().unwrap_or_default();
     let is_in_range = match number.as_i64() {
-        Some(whole) => kind.holds_whole(whole),
-        None => kind.holds(real),
+        Some(integer) => number_type.fits_integer(integer),
+        None => number_type.fits_float(float),
     };
     if !is_in_range {
-        kind.report("Checked", place, report);
+        number_type.errs("Checked", at, errs);
     }
-    let Some(rules) = rules else {
+    let Some(constraints) = constraints else {
         return;
     };
     let subject = Subject {
         value,
-        whole: number.as_i64(),
-        real,
-        kind,
-        place,
+        integer: number.as_i64(),
+        float,
+        number_type,
+        at,
     };
-    if let Some(factor) = rules.multiple_of {
-        subject.check_factor(factor, report);
+    if let Some(factor) = constraints.multiple_of {
+        subject.check_factor(factor, errs);
     }
-    if let Some(bound) = rules.minimum {
-        subject.check_bound(bound, false, report);
+    if let Some(bound) = constraints.minimum {
+        subject.check_bound(bound, false, errs);
     }
-    if let Some(bound) = rules.maximum {
-        subject.check_bound(bound, true, report);
+    if let Some(bound) = constraints.maximum {
+        subject.check_bound(bound, true, errs);
     }
 }
 
-/// The type and format that a schema names. Only one type counts.
+/// The numeric type and format of a schema. The name is empty unless the type is exactly `integer` or `number`.
 #[derive(Clone, Copy)]
-struct Kind<'a> {
+struct NumberType<'a> {
     name: &'static str,
     format: &'a str,
 }
 
-impl<'a> Kind<'a> {
-    fn of(schema: &Schema, rules: Option<&'a Rules>) -> Self {
+impl<'a> NumberType<'a> {
+    fn new(schema: &Schema, constraints: Option<&'a Constraints>) -> Self {
         let name = match schema.shape {
             Shape::Integer { .. } => "integer",
             Shape::Number => "number",
             _ => "",
         };
-        let format = rules.and_then(|rules| rules.format.as_ref());
+        let format = constraints.and_then(|constraints| constraints.format.as_ref());
         let format = format.filter(|_| !name.is_empty());
         Self {
             name,
@@ -81,54 +81,58 @@ impl<'a> Kind<'a> {
         }
     }
 
-    fn holds_whole(self, number: i64) -> bool {
+    fn fits_integer(self, number: i64) -> bool {
         self.format != "int32" || i32::try_from(number).is_ok()
     }
 
-    fn holds(self, number: f64) -> bool {
+    fn fits_float(self, number: f64) -> bool {
         match (self.name, self.format) {
             ("integer", _) => number
                 .to_string()
                 .parse()
-                .is_ok_and(|whole| self.holds_whole(whole)),
+                .is_ok_and(|integer| self.fits_integer(integer)),
             (_, "float") => number.abs() <= f64::from(f32::MAX),
             _ => true,
         }
     }
 
-    /// The error for a number that the type cannot have.
-    fn report(self, what: &str, place: &Place<'_>, report: &mut Report) {
+    /// Reports a number that is out of range for the type.
+    fn errs(self, label: &str, at: &FieldPath<'_>, errs: &mut ErrorCollector) {
         let Self { name, format } = self;
-        report.add_unplaced(place, |path| match format {
-            "" => format!("{what} value must be of type {name} (default format) in {path}"),
-            _ => format!("{what} value must be of type {name} with format {format} in {path}"),
+        errs.add_without_field(at, |path| match format {
+            "" => format!("{label} value must be of type {name} (default format) in {path}"),
+            _ => format!("{label} value must be of type {name} with format {format} in {path}"),
         });
     }
 }
 
-/// The number that is checked.
+/// The number being validated.
 struct Subject<'a> {
     value: &'a Value,
-    whole: Option<i64>,
-    real: f64,
-    kind: Kind<'a>,
-    place: &'a Place<'a>,
+    integer: Option<i64>,
+    float: f64,
+    number_type: NumberType<'a>,
+    at: &'a FieldPath<'a>,
 }
 
 impl Subject<'_> {
-    /// The number as a whole one, and what it is compared with, without its fraction. `None` if both are compared as they
-    /// are.
-    fn whole_with(&self, other: f64, what: &str, report: &mut Report) -> Option<(i64, i64)> {
-        if !self.kind.holds(other) {
-            self.kind.report(what, self.place, report);
+    /// Returns the number and the truncated operand if they are compared as integers, or `None` if as floats.
+    fn integer_operands(
+        &self,
+        other: f64,
+        label: &str,
+        errs: &mut ErrorCollector,
+    ) -> Option<(i64, i64)> {
+        if !self.number_type.fits_float(other) {
+            self.number_type.errs(label, self.at, errs);
             return None;
         }
-        Some((self.whole?, truncated(other)))
+        Some((self.integer?, truncated(other)))
     }
 
-    fn check_factor(&self, factor: f64, report: &mut Report) {
-        let whole = self.whole_with(factor, "MultipleOf", report);
-        let (is_multiple, is_positive, shown) = match whole {
+    fn check_factor(&self, factor: f64, errs: &mut ErrorCollector) {
+        let integer = self.integer_operands(factor, "MultipleOf", errs);
+        let (is_multiple, is_positive, formatted) = match integer {
             Some((number, factor)) => (
                 factor > 0 && number % factor == 0,
                 factor > 0,
@@ -136,59 +140,62 @@ impl Subject<'_> {
             ),
             None => {
                 let times = match factor < 1.0 {
-                    true => 1.0 / factor * self.real,
-                    false => self.real / factor,
+                    true => 1.0 / factor * self.float,
+                    false => self.float / factor,
                 };
-                (is_whole(times), factor > 0.0, printed(factor))
+                (is_integer(times), factor > 0.0, format_float(factor))
             }
         };
         if !is_positive {
-            let value = shown.parse().map_or(Value::Null, Value::Number);
-            report.add(self.place, Fault::Invalid, Some(&value), |path| {
-                format!("factor MultipleOf declared for {path} must be positive: {shown}")
+            let value = formatted.parse().map_or(Value::Null, Value::Number);
+            errs.add(self.at, ErrorType::Invalid, Some(&value), |path| {
+                format!("factor MultipleOf declared for {path} must be positive: {formatted}")
             });
         } else if !is_multiple {
-            report.add(self.place, Fault::Invalid, Some(self.value), |path| {
-                format!("{path} in body should be a multiple of {shown}")
+            errs.add(self.at, ErrorType::Invalid, Some(self.value), |path| {
+                format!("{path} in body should be a multiple of {formatted}")
             });
         }
     }
 
-    fn check_bound(&self, bound: Bound, is_most: bool, report: &mut Report) {
-        let what = match is_most {
+    fn check_bound(&self, bound: Bound, is_maximum: bool, errs: &mut ErrorCollector) {
+        let label = match is_maximum {
             true => "Maximum boundary",
             false => "Minimum boundary",
         };
-        let whole = self.whole_with(bound.value, what, report);
-        let (order, shown) = match whole {
+        let integer = self.integer_operands(bound.value, label, errs);
+        let (order, formatted) = match integer {
             Some((number, bound)) => (Some(number.cmp(&bound)), bound.to_string()),
-            None => (self.real.partial_cmp(&bound.value), printed(bound.value)),
+            None => (
+                self.float.partial_cmp(&bound.value),
+                format_float(bound.value),
+            ),
         };
-        let is_right = order.is_some_and(|order| match (is_most, bound.is_exclusive) {
+        let is_valid = order.is_some_and(|order| match (is_maximum, bound.is_exclusive) {
             (true, false) => order.is_le(),
             (true, true) => order.is_lt(),
             (false, false) => order.is_ge(),
             (false, true) => order.is_gt(),
         });
-        if is_right {
+        if is_valid {
             return;
         }
-        let words = match (is_most, bound.is_exclusive) {
+        let message = match (is_maximum, bound.is_exclusive) {
             (true, false) => "less than or equal to",
             (true, true) => "less than",
             (false, false) => "greater than or equal to",
             (false, true) => "greater than",
         };
-        report.add(self.place, Fault::Invalid, Some(self.value), |path| {
-            format!("{path} in body should be {words} {shown}")
+        errs.add(self.at, ErrorType::Invalid, Some(self.value), |path| {
+            format!("{path} in body should be {message} {formatted}")
         });
     }
 }
 
-/// A number without its fraction.
+/// Truncates a float to an integer.
 fn truncated(number: f64) -> i64 {
-    // A number that is too large becomes the largest one.
+    // The cast saturates.
     #[expect(clippy::cast_possible_truncation)]
-    let whole = number as i64;
-    whole
+    let integer = number as i64;
+    integer
 }

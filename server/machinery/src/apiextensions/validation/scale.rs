@@ -1,55 +1,60 @@
-//! The numbers that the subresource `scale` shows.
+//! Validates the fields that the `scale` subresource exposes.
 
-use crate::apiextensions::Custom;
+use crate::apiextensions::CrdInfo;
 use crate::json::{Value, json};
-use crate::meta::status::{Fault, FieldError};
+use crate::meta::status::{ErrorType, FieldError};
 
-/// Checks the wanted number.
-pub(super) fn check_wanted(custom: &Custom, object: &Value, errors: &mut Vec<FieldError>) {
+/// Validates the field at `specReplicasPath`.
+pub(super) fn check_spec_replicas(custom: &CrdInfo, object: &Value, errors: &mut Vec<FieldError>) {
     if let Some(scale) = &custom.scale {
-        check_number(&scale.wanted, object, errors);
+        check_number(&scale.spec_replicas, object, errors);
     }
 }
 
-/// Checks the current number, and the selector.
-pub(super) fn check_current(custom: &Custom, object: &Value, errors: &mut Vec<FieldError>) {
+/// Validates the fields at `statusReplicasPath` and `labelSelectorPath`.
+pub(super) fn check_status_replicas(
+    custom: &CrdInfo,
+    object: &Value,
+    errors: &mut Vec<FieldError>,
+) {
     let Some(scale) = &custom.scale else {
         return;
     };
-    check_number(&scale.current, object, errors);
+    check_number(&scale.status_replicas, object, errors);
     let Some(names) = &scale.selector else {
         return;
     };
-    let why = match find(names, object) {
+    let message = match find(names, object) {
         Ok(None | Some(Value::String(_))) => return,
         Ok(Some(value)) => wrong_type(names, value, "string"),
-        Err(why) => why,
+        Err(message) => message,
     };
-    errors.push(FieldError::new(path(names), Fault::Invalid, why).of(""));
+    errors.push(FieldError::new(path(names), ErrorType::Invalid, message).with_value(""));
 }
 
 fn check_number(names: &[String], object: &Value, errors: &mut Vec<FieldError>) {
-    let (number, why) = match find(names, object) {
+    let (number, message) = match find(names, object) {
         Ok(None) => return,
         Ok(Some(value)) => match value.as_i64() {
             Some(number) if number < 0 => (number, "should be a non-negative integer".to_owned()),
             Some(number) if number > i64::from(i32::MAX) => {
-                let why = format!("should be less than or equal to {}", i32::MAX);
-                (number, why)
+                let message = format!("should be less than or equal to {}", i32::MAX);
+                (number, message)
             }
             Some(_) => return,
             None => (0, wrong_type(names, value, "int64")),
         },
-        Err(why) => (0, why),
+        Err(message) => (0, message),
     };
-    errors.push(FieldError::new(path(names), Fault::Invalid, why).of(json!(number)));
+    errors
+        .push(FieldError::new(path(names), ErrorType::Invalid, message).with_value(json!(number)));
 }
 
 fn path(names: &[String]) -> String {
     format!(".{}", names.join("."))
 }
 
-/// The value at a path. Fails if something on the way is no object.
+/// Returns the value at a path. Fails if an ancestor is not an object.
 fn find<'a>(names: &[String], object: &'a Value) -> Result<Option<&'a Value>, String> {
     let mut value = object;
     for (index, name) in names.iter().enumerate() {
@@ -71,8 +76,8 @@ fn find<'a>(names: &[String], object: &'a Value) -> Result<Option<&'a Value>, St
     Ok(Some(value))
 }
 
-fn wrong_type(names: &[String], value: &Value, wanted: &str) -> String {
-    let (shown, is) = match value {
+fn wrong_type(names: &[String], value: &Value, expected: &str) -> String {
+    let (formatted, is) = match value {
         Value::Null => ("<nil>".to_owned(), "<nil>"),
         Value::Bool(value) => (value.to_string(), "bool"),
         Value::Number(number) if number.is_i64() => (number.to_string(), "int64"),
@@ -82,5 +87,5 @@ fn wrong_type(names: &[String], value: &Value, wanted: &str) -> String {
         Value::Object(_) => (value.to_string(), "map[string]interface {}"),
     };
     let path = path(names);
-    format!("{path} accessor error: {shown} is of the type {is}, expected {wanted}")
+    format!("{path} accessor error: {formatted} is of the type {is}, expected {expected}")
 }

@@ -1,16 +1,18 @@
-//! Adds the possible values of fields to the definitions, as upstream's generator does. A Go type with the tag `+enum`
-//! has the values of its constants. Fields list and describe them; items of lists and values of maps only list them.
+//! Adds enum values to the schemas, like upstream's generator. The values of a Go type tagged `+enum` are its
+//! constants. Fields get both `enum` and a description; list items and map values get only `enum`.
 
 use std::collections::BTreeMap;
 
 use holdfast_machinery::json::{Value, json};
 
-use crate::protobuf::{Body, Constant, Declaration, Field, Meant, Name, Types, definition, full};
+use crate::protobuf::{
+    Body, ConstValue, Constant, Declaration, Field, Name, Types, definition, qualify,
+};
 
-/// The values of a type, each with the name and the comment of its constant.
+/// The values of an enum, each with the name and comment of its constant.
 type Values<'t> = BTreeMap<&'t str, (&'t str, &'t str)>;
 
-/// Adds the possible values to the fields of each definition.
+/// Adds enum values to the fields of every schema.
 pub(crate) fn add(definitions: &mut Value, types: &Types) {
     let enums = enums(types);
     for (name, declared) in &types.declared {
@@ -29,14 +31,14 @@ fn add_to_fields(
     enums: &BTreeMap<Name, Values<'_>>,
 ) {
     let add_inner = |properties: &mut Value, text: &str| {
-        let inner = full(text, &name.0, &declared.imports);
+        let inner = qualify(text, &name.0, &declared.imports);
         if let Some(declared) = types.declared.get(&inner) {
             add_to_fields(properties, &inner, declared, types, enums);
         }
     };
     let fields = match &declared.body {
         Body::Struct(fields) => fields,
-        Body::Other(text) => return add_inner(properties, text),
+        Body::Alias(text) => return add_inner(properties, text),
     };
     for field in fields {
         if field.is_inline {
@@ -50,7 +52,7 @@ fn add_to_fields(
     }
 }
 
-/// Lists the values of a Go type, or of its items, in a schema. Returns the values if the type itself has them.
+/// Sets `enum` on the schema of a Go type or of its items. Returns the values if the type itself is an enum.
 fn add_to<'e, 't>(
     schema: &mut Value,
     go_type: &str,
@@ -77,19 +79,19 @@ fn add_to<'e, 't>(
         add_to(schema, values, package, context, types, enums);
         return None;
     }
-    let name = full(go_type, package, &context.imports);
+    let name = qualify(go_type, package, &context.imports);
     if let Some(values) = enums.get(&name) {
         schema["enum"] = values.keys().copied().collect();
         return Some(values);
     }
     let declared = types.declared.get(&name)?;
     match &declared.body {
-        Body::Other(text) => add_to(schema, text, &name.0, declared, types, enums),
+        Body::Alias(text) => add_to(schema, text, &name.0, declared, types, enums),
         Body::Struct(_) => None,
     }
 }
 
-/// Describes the values. As in upstream's generator, each empty line before the tags of a field adds one here.
+/// Appends the values to the description. As upstream, each blank line before the field's tags adds one here.
 fn describe(schema: &mut Value, field: &Field, values: &Values<'_>) {
     let before = schema["description"].as_str().unwrap_or_default();
     let mut text = before.to_owned();
@@ -106,15 +108,15 @@ fn describe(schema: &mut Value, field: &Field, values: &Values<'_>) {
     schema["description"] = json!(text);
 }
 
-/// The values of each type that has the tag.
+/// Returns the values of every type tagged `+enum`.
 fn enums(types: &Types) -> BTreeMap<Name, Values<'_>> {
     let mut enums: BTreeMap<Name, Values<'_>> = BTreeMap::new();
     for ((_, name), constant) in &types.constants {
-        let of = constant.of.as_ref().and_then(|of| tagged(types, of));
-        if let (Some(of), Some(text)) = (of, text(types, constant)) {
+        let ty = constant.ty.as_ref().and_then(|ty| tagged(types, ty));
+        if let (Some(ty), Some(text)) = (ty, text(types, constant)) {
             let new = (name.as_str(), constant.comment.as_str());
-            let known = enums.entry(of.clone()).or_default().entry(text);
-            // Of constants with the same value, the longest comment counts.
+            let known = enums.entry(ty.clone()).or_default().entry(text);
+            // If several constants have the same value, the longest comment wins.
             let known = known.or_insert(new);
             let (old, comment) = (known.1, new.1);
             if old.len() < comment.len() || (old.len() == comment.len() && old > comment) {
@@ -125,20 +127,20 @@ fn enums(types: &Types) -> BTreeMap<Name, Values<'_>> {
     enums
 }
 
-/// Finds a type that has the tag, also by another name of the type.
+/// Resolves aliases and returns the type if it is tagged `+enum`.
 fn tagged<'t>(types: &'t Types, name: &Name) -> Option<&'t Name> {
     let (name, declared) = types.declared.get_key_value(name)?;
     match &declared.body {
-        Body::Other(text) if text == "string" => declared.is_enum.then_some(name),
-        Body::Other(text) => tagged(types, &full(text, &name.0, &declared.imports)),
+        Body::Alias(text) if text == "string" => declared.is_enum.then_some(name),
+        Body::Alias(text) => tagged(types, &qualify(text, &name.0, &declared.imports)),
         Body::Struct(_) => None,
     }
 }
 
 fn text<'t>(types: &'t Types, constant: &'t Constant) -> Option<&'t str> {
     match &constant.value {
-        Meant::Text(text) => Some(text),
-        Meant::Same(name) => text(types, types.constants.get(name)?),
+        ConstValue::Text(text) => Some(text),
+        ConstValue::Reference(name) => text(types, types.constants.get(name)?),
     }
 }
 

@@ -1,19 +1,19 @@
-//! Makes `protobuf.txt` from the Go types that upstream publishes. Their tags have the number of each field in protobuf
-//! and its name in JSON. Only these types say which fields are pointers: there, a zero is a real value.
+//! Generates `protobuf.txt` from upstream's Go types. Their struct tags give each field's protobuf number and JSON
+//! name. Only the Go types reveal which fields are pointers, for which zero is a meaningful value.
 //!
-//! The modules are k8s.io/api, k8s.io/apimachinery, k8s.io/apiextensions-apiserver and k8s.io/kube-aggregator. Only
-//! types that [`holdfast_machinery::scheme::schema`] has are kept, and those that they need.
+//! The modules are k8s.io/api, k8s.io/apimachinery, k8s.io/apiextensions-apiserver and k8s.io/kube-aggregator. Only the
+//! types in [`holdfast_machinery::scheme::schema`] and their dependencies are kept.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::error::Error;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use holdfast_machinery::scheme::schema::Schemas;
+use holdfast_machinery::scheme::schema::Models;
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/protobuf.txt");
 
-/// Types that have a form of their own in JSON; the decoder knows them.
+/// Types with a custom JSON form, which are hard-coded in the decoder.
 const SPECIAL: [&str; 7] = [
     "io.k8s.apimachinery.pkg.api.resource.Quantity",
     "io.k8s.apimachinery.pkg.apis.meta.v1.FieldsV1",
@@ -24,63 +24,63 @@ const SPECIAL: [&str; 7] = [
     "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSON",
 ];
 
-/// A kind that clients get, but that has no schema.
+/// A kind that is served but has no published schema.
 const METADATA: (&str, &str) = (
     "k8s.io/apimachinery/pkg/apis/meta/v1",
     "PartialObjectMetadataList",
 );
 
-/// A Go type, by its package and its name.
+/// The package and name of a Go type.
 pub(crate) type Name = (String, String);
 
-/// Packages, by the names that a file uses for them.
+/// Maps a file's import names to package paths.
 type Imports = HashMap<String, String>;
 
-/// A type as its file declares it.
+/// A Go type declaration.
 pub(crate) struct Declaration {
     pub(crate) body: Body,
-    /// Whether it is a Go slice that protobuf wraps in a message, so that it can be missing.
+    /// Whether it is a Go slice that protobuf wraps in a message to make it nullable.
     is_nullable: bool,
-    /// Whether its constants are all its possible values.
+    /// Whether it is tagged `+enum`.
     pub(crate) is_enum: bool,
     pub(crate) imports: Imports,
 }
 
 pub(crate) enum Body {
     Struct(Vec<Field>),
-    /// The type that this is another name of.
-    Other(String),
+    /// The underlying or aliased type.
+    Alias(String),
 }
 
 pub(crate) struct Field {
-    /// In protobuf.
+    /// The protobuf field number.
     number: u32,
-    /// In JSON; in protobuf, if JSON has none.
+    /// The JSON name, or the protobuf name if there is none.
     pub(crate) name: String,
     pub(crate) go_type: String,
     pub(crate) is_inline: bool,
-    /// Whether JSON leaves it out if it is zero.
-    is_omitted: bool,
-    /// How many empty lines are at the end of its comment, before the tags.
+    /// Whether it is tagged `omitempty` or `omitzero`.
+    omit_empty: bool,
+    /// The number of blank lines at the end of its comment, before the tags.
     pub(crate) empty_lines: usize,
 }
 
-/// A constant as its file declares it.
+/// A Go constant declaration.
 pub(crate) struct Constant {
-    /// Its type, if it says one.
-    pub(crate) of: Option<Name>,
-    pub(crate) value: Meant,
-    /// On one line.
+    /// The declared type, if any.
+    pub(crate) ty: Option<Name>,
+    pub(crate) value: ConstValue,
+    /// The doc comment, joined into one line.
     pub(crate) comment: String,
 }
 
-pub(crate) enum Meant {
+pub(crate) enum ConstValue {
     Text(String),
-    /// The same as another constant.
-    Same(Name),
+    /// A reference to another constant.
+    Reference(Name),
 }
 
-/// What a Go type is in protobuf.
+/// The protobuf type of a Go type.
 #[derive(Clone)]
 enum Wire {
     Scalar(&'static str),
@@ -89,27 +89,30 @@ enum Wire {
     Map(Box<Wire>),
 }
 
-pub(crate) fn import(folders: &[&str]) -> Result<(), Box<dyn Error>> {
-    let types = Types::of(folders)?;
+pub(crate) fn import(dirs: &[&str]) -> Result<(), Box<dyn Error>> {
+    let types = Types::load(dirs)?;
     let mut sources = Vec::new();
-    for folder in folders {
-        let module = module(Path::new(folder))?;
-        let version = folder.rsplit('@').next().unwrap_or_default();
+    for dir in dirs {
+        let module = module(Path::new(dir))?;
+        let version = dir.rsplit('@').next().unwrap_or_default();
         sources.push(format!("{module} {version}"));
     }
     std::fs::write(TARGET, types.write(&sources)?)?;
     Ok(())
 }
 
-/// The name of a module.
-fn module(folder: &Path) -> Result<String, Box<dyn Error>> {
-    let file = folder.join("go.mod");
+/// Reads the module path from `go.mod`.
+fn module(dir: &Path) -> Result<String, Box<dyn Error>> {
+    let file = dir.join("go.mod");
     let text = std::fs::read_to_string(&file).map_err(|error| format!("{file:?}: {error}"))?;
     let named = text.lines().find_map(|line| line.strip_prefix("module "));
-    Ok(named.ok_or("a go.mod without a module")?.trim().to_owned())
+    Ok(named
+        .ok_or("go.mod has no module directive")?
+        .trim()
+        .to_owned())
 }
 
-/// What Go modules declare.
+/// The declarations of a set of Go modules.
 #[derive(Default)]
 pub(crate) struct Types {
     pub(crate) declared: BTreeMap<Name, Declaration>,
@@ -117,18 +120,18 @@ pub(crate) struct Types {
 }
 
 impl Types {
-    /// Reads modules by their folders.
-    pub(crate) fn of(folders: &[&str]) -> Result<Self, Box<dyn Error>> {
+    /// Loads the modules in these directories.
+    pub(crate) fn load(dirs: &[&str]) -> Result<Self, Box<dyn Error>> {
         let mut types = Self::default();
-        for folder in folders {
-            let folder = Path::new(folder);
-            types.read(folder, &module(folder)?)?;
+        for dir in dirs {
+            let dir = Path::new(dir);
+            types.read(dir, &module(dir)?)?;
         }
         Ok(types)
     }
 
-    fn read(&mut self, folder: &Path, package: &str) -> Result<(), Box<dyn Error>> {
-        let mut entries: Vec<PathBuf> = std::fs::read_dir(folder)?
+    fn read(&mut self, dir: &Path, package: &str) -> Result<(), Box<dyn Error>> {
+        let mut entries: Vec<PathBuf> = std::fs::read_dir(dir)?
             .map(|entry| entry.map(|entry| entry.path()))
             .collect::<Result<_, _>>()?;
         entries.sort();
@@ -179,7 +182,7 @@ impl Types {
                         let lines = lines.by_ref().take_while(|line| *line != "}");
                         Body::Struct(fields(lines))
                     }
-                    _ => Body::Other(rest.trim_start_matches("= ").to_owned()),
+                    _ => Body::Alias(rest.trim_start_matches("= ").to_owned()),
                 };
                 let declaration = Declaration {
                     body,
@@ -201,23 +204,23 @@ impl Types {
             return;
         };
         let mut words = declared.split_whitespace();
-        let (Some(name), of) = (words.next(), words.next()) else {
+        let (Some(name), ty) = (words.next(), words.next()) else {
             return;
         };
         let value = value.trim();
-        let (of, value) = match value.split_once('(') {
-            Some((of, value)) if !of.contains('"') => (Some(of), value),
-            _ => (of, value),
+        let (ty, value) = match value.split_once('(') {
+            Some((ty, value)) if !ty.contains('"') => (Some(ty), value),
+            _ => (ty, value),
         };
         let value = match value.strip_prefix('"') {
-            Some(text) => Meant::Text(text.split('"').next().unwrap_or_default().to_owned()),
+            Some(text) => ConstValue::Text(text.split('"').next().unwrap_or_default().to_owned()),
             None => {
                 let end = value.find([')', ' ']).unwrap_or(value.len());
-                Meant::Same(full(&value[..end], package, imports))
+                ConstValue::Reference(qualify(&value[..end], package, imports))
             }
         };
         let constant = Constant {
-            of: of.map(|of| full(of, package, imports)),
+            ty: ty.map(|ty| qualify(ty, package, imports)),
             value,
             comment: comment.join(" "),
         };
@@ -225,7 +228,7 @@ impl Types {
         self.constants.insert(name, constant);
     }
 
-    /// Follows a type until it is known what it is in protobuf.
+    /// Resolves a Go type to its protobuf type.
     fn wire(&self, text: &str, package: &str, context: &Declaration) -> Result<Wire, String> {
         let text = text.trim_start_matches('*');
         if text == "[]byte" {
@@ -235,7 +238,7 @@ impl Types {
             return Ok(Wire::List(Box::new(self.wire(items, package, context)?)));
         }
         if let Some(map) = text.strip_prefix("map[") {
-            let (_, values) = map.split_once(']').ok_or("a map without an end")?;
+            let (_, values) = map.split_once(']').ok_or("unterminated map type")?;
             return Ok(Wire::Map(Box::new(self.wire(values, package, context)?)));
         }
         for scalar in ["bool", "int32", "int64", "float64", "string"] {
@@ -243,33 +246,33 @@ impl Types {
                 return Ok(Wire::Scalar(scalar));
             }
         }
-        let name = full(text, package, &context.imports);
+        let name = qualify(text, package, &context.imports);
         let declared = self.declared.get(&name);
         let declared = declared.ok_or_else(|| format!("{name:?} is not declared"))?;
         match &declared.body {
             Body::Struct(_) => Ok(Wire::Message(name)),
-            Body::Other(_) if declared.is_nullable => Ok(Wire::Message(name)),
-            Body::Other(text) => self.wire(text, &name.0, declared),
+            Body::Alias(_) if declared.is_nullable => Ok(Wire::Message(name)),
+            Body::Alias(text) => self.wire(text, &name.0, declared),
         }
     }
 
-    /// The name that Go prints for a type, if its shape does not say it already: for named texts, lists and maps.
-    fn printed(&self, text: &str, package: &str, context: &Declaration) -> Option<String> {
+    /// Returns the name that Go prints for a named string, list or map type.
+    fn go_type_name(&self, text: &str, package: &str, context: &Declaration) -> Option<String> {
         let text = text.trim_start_matches('*');
         let text = text.strip_prefix("[]").unwrap_or(text);
         let is_name = text
             .chars()
-            .all(|one| one.is_ascii_alphanumeric() || one == '.' || one == '_');
-        let (mut package, mut name) = is_name.then(|| full(text, package, &context.imports))?;
-        // Go prints the type that an alias stands for.
+            .all(|c| c.is_ascii_alphanumeric() || c == '.' || c == '_');
+        let (mut package, mut name) = is_name.then(|| qualify(text, package, &context.imports))?;
+        // Go prints the target of an alias.
         loop {
             let declared = self.declared.get(&(package.clone(), name.clone()))?;
             match &declared.body {
                 Body::Struct(_) => return None,
-                Body::Other(text) if text.contains('.') && !text.contains(['[', ']']) => {
-                    (package, name) = full(text, &package, &declared.imports);
+                Body::Alias(text) if text.contains('.') && !text.contains(['[', ']']) => {
+                    (package, name) = qualify(text, &package, &declared.imports);
                 }
-                Body::Other(_) => break,
+                Body::Alias(_) => break,
             }
         }
         let short = package.rsplit('/').next().unwrap_or_default();
@@ -277,32 +280,35 @@ impl Types {
     }
 
     fn write(&self, sources: &[String]) -> Result<String, Box<dyn Error>> {
-        let schemas = Schemas::builtin();
-        let mut open = vec![(METADATA.0.to_owned(), METADATA.1.to_owned())];
+        let schemas = Models::builtin();
+        let mut pending = vec![(METADATA.0.to_owned(), METADATA.1.to_owned())];
         for (name, declared) in &self.declared {
-            // The table never names types that are only another name.
+            // The table never contains aliases.
             let is_struct = matches!(declared.body, Body::Struct(_));
-            if is_struct && schemas.named(&definition(name)).is_some() {
-                open.push(name.clone());
+            if is_struct && schemas.by_name(&definition(name)).is_some() {
+                pending.push(name.clone());
             }
         }
         let mut written: BTreeMap<Name, String> = BTreeMap::new();
         let mut seen: BTreeSet<Name> = BTreeSet::new();
-        while let Some(name) = open.pop() {
+        while let Some(name) = pending.pop() {
             if SPECIAL.contains(&definition(&name).as_str()) || !seen.insert(name.clone()) {
                 continue;
             }
             let (text, needed) = self.message(&name)?;
             written.insert(name, text);
-            open.extend(needed);
+            pending.extend(needed);
         }
         let mut table = String::new();
-        writeln!(table, "# Made by `import protobuf` from the Go types of")?;
+        writeln!(
+            table,
+            "# Generated by `import protobuf` from the Go types of"
+        )?;
         for source in sources {
             writeln!(table, "# {source}")?;
         }
         table.push_str(
-            "# which are under the Apache License, Version 2.0. `src/decode/protobuf.rs` says how it is read.\n",
+            "# which are under the Apache License, Version 2.0. `src/serializer/decode/protobuf/table.rs` documents the format.\n",
         );
         let mut package = "";
         for (name, text) in &written {
@@ -317,34 +323,34 @@ impl Types {
         Ok(table)
     }
 
-    /// The lines of a message, and the messages that these name.
+    /// Returns the table lines of a message and the messages that they reference.
     fn message(&self, name: &Name) -> Result<(String, Vec<Name>), Box<dyn Error>> {
         let declared = self.declared.get(name);
         let declared = declared.ok_or_else(|| format!("{name:?} is not declared"))?;
         let mut needed = Vec::new();
         let mut lines = String::new();
         match &declared.body {
-            Body::Other(_) => writeln!(lines, "items {}", name.1)?,
+            Body::Alias(_) => writeln!(lines, "items {}", name.1)?,
             Body::Struct(fields) => {
                 writeln!(lines, "message {}", name.1)?;
                 for field in fields {
                     let wire = self
                         .wire(&field.go_type, &name.0, declared)
-                        .map_err(|why| format!("{name:?}.{}: {why}", field.name))?;
+                        .map_err(|error| format!("{name:?}.{}: {error}", field.name))?;
                     let is_pointer = field.go_type.starts_with('*');
-                    let (how, wire) = match wire {
+                    let (cardinality, wire) = match wire {
                         _ if field.is_inline => ("inline", wire),
                         Wire::List(items) => ("list", *items),
                         Wire::Map(values) => ("map", *values),
                         wire if is_pointer => ("pointer", wire),
-                        wire if field.is_omitted => ("value", wire),
+                        wire if field.omit_empty => ("value", wire),
                         wire => ("always", wire),
                     };
-                    let of = match wire {
+                    let ty = match wire {
                         Wire::Scalar(scalar) => scalar.to_owned(),
                         Wire::Message(inner) => {
-                            let is_near = inner.0 == name.0;
-                            let text = if is_near {
+                            let is_same_package = inner.0 == name.0;
+                            let text = if is_same_package {
                                 inner.1.clone()
                             } else {
                                 definition(&inner)
@@ -352,11 +358,17 @@ impl Types {
                             needed.push(inner);
                             text
                         }
-                        _ => return Err(format!("{name:?}.{}: a list of lists", field.name).into()),
+                        _ => {
+                            return Err(format!(
+                                "{name:?}.{}: nested lists are not supported",
+                                field.name
+                            )
+                            .into());
+                        }
                     };
-                    write!(lines, "{} {} {how} {of}", field.number, field.name)?;
-                    match self.printed(&field.go_type, &name.0, declared) {
-                        Some(printed) => writeln!(lines, " {printed}")?,
+                    write!(lines, "{} {} {cardinality} {ty}", field.number, field.name)?;
+                    match self.go_type_name(&field.go_type, &name.0, declared) {
+                        Some(go_type_name) => writeln!(lines, " {go_type_name}")?,
                         None => writeln!(lines)?,
                     }
                 }
@@ -366,7 +378,7 @@ impl Types {
     }
 }
 
-/// `io.k8s.api.apps.v1.Deployment` of `k8s.io/api/apps/v1` and `Deployment`.
+/// Returns the schema name: `Deployment` in `k8s.io/api/apps/v1` becomes `io.k8s.api.apps.v1.Deployment`.
 pub(crate) fn definition((package, name): &Name) -> String {
     let (host, path) = package.split_once('/').unwrap_or((package, ""));
     let mut parts: Vec<&str> = host.split('.').rev().collect();
@@ -375,8 +387,8 @@ pub(crate) fn definition((package, name): &Name) -> String {
     parts.join(".")
 }
 
-/// The full name of a type, from the name that a file uses.
-pub(crate) fn full(text: &str, package: &str, imports: &Imports) -> Name {
+/// Resolves a type name as written in a file to its package and name.
+pub(crate) fn qualify(text: &str, package: &str, imports: &Imports) -> Name {
     match text.split_once('.') {
         Some((alias, name)) => {
             let package = imports.get(alias).map_or(alias, String::as_str);
@@ -386,7 +398,7 @@ pub(crate) fn full(text: &str, package: &str, imports: &Imports) -> Name {
     }
 }
 
-/// The packages that a file imports, by the names that it uses for them.
+/// Parses the imports of a file.
 fn imports(text: &str) -> Imports {
     let lines = text.lines().map(str::trim).take_while(|line| {
         !["type ", "func ", "const ", "var "]
@@ -408,7 +420,7 @@ fn imports(text: &str) -> Imports {
     imports
 }
 
-/// The name of a declared type, and what it is.
+/// Parses a `type` line into the name and the definition.
 fn declaration(line: &str) -> Option<(&str, &str)> {
     let (name, rest) = line.strip_prefix("type ")?.split_once(' ')?;
     let rest = rest.split("//").next().unwrap_or_default().trim();
@@ -416,7 +428,7 @@ fn declaration(line: &str) -> Option<(&str, &str)> {
     (is_type && !name.contains('[')).then_some((name, rest))
 }
 
-/// The fields of a struct.
+/// Parses the fields of a struct.
 fn fields<'t>(lines: impl Iterator<Item = &'t str>) -> Vec<Field> {
     let mut fields = Vec::new();
     let mut comment = Vec::new();
@@ -432,7 +444,7 @@ fn fields<'t>(lines: impl Iterator<Item = &'t str>) -> Vec<Field> {
     fields
 }
 
-/// Reads a field. `None` if protobuf does not have it.
+/// Parses a field. Returns `None` if it has no protobuf tag.
 fn field(line: &str, comment: &[&str]) -> Option<Field> {
     let mut parts = line.split('`');
     let (declared, tags) = (parts.next()?, parts.next()?);
@@ -455,13 +467,13 @@ fn field(line: &str, comment: &[&str]) -> Option<Field> {
         number,
         name: name.to_owned(),
         is_inline: json_name.is_empty() && (go_type.is_none() || options.contains(&"inline")),
-        is_omitted: options.contains(&"omitempty") || options.contains(&"omitzero"),
+        omit_empty: options.contains(&"omitempty") || options.contains(&"omitzero"),
         go_type: go_type.unwrap_or(first).to_owned(),
         empty_lines: empty_lines(comment),
     })
 }
 
-/// The empty lines before the tags of a comment. Go drops those at the very end.
+/// Counts the blank lines before the tags in a comment. Go drops trailing ones.
 fn empty_lines(comment: &[&str]) -> usize {
     let lines = comment.iter().rev().skip_while(|line| line.is_empty());
     lines
@@ -470,8 +482,8 @@ fn empty_lines(comment: &[&str]) -> usize {
         .count()
 }
 
-/// One of the tags of a field.
+/// Returns the value of a struct tag.
 fn tag<'t>(tags: &'t str, name: &str) -> Option<&'t str> {
-    let behind = tags.split(&format!("{name}:\"")).nth(1)?;
-    behind.split('"').next()
+    let rest = tags.split(&format!("{name}:\"")).nth(1)?;
+    rest.split('"').next()
 }

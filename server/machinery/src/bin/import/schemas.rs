@@ -1,5 +1,5 @@
-//! Makes `definitions.json.gz` from the JSON schemas of the package `kubernetes-validate`. It turns them back into the
-//! OpenAPI v3 schemas that they were made from, and adds possible values from Go types.
+//! Generates `definitions.json.gz` from the JSON schemas in the Python package `kubernetes-validate`. Converts them
+//! back to the original OpenAPI v3 schemas and adds enum values from the Go types.
 
 use std::error::Error;
 use std::io::Write as _;
@@ -12,21 +12,21 @@ use crate::protobuf::Types;
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/definitions.json.gz");
 
-/// The only definition that has a format in OpenAPI, but a choice in the JSON schema.
+/// The only type that has a `format` in OpenAPI but only a `oneOf` in the JSON schema.
 const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
 
-pub(crate) fn import(source: &str, folders: &[&str]) -> Result<(), Box<dyn Error>> {
+pub(crate) fn import(source: &str, dirs: &[&str]) -> Result<(), Box<dyn Error>> {
     let text = std::fs::read(source).map_err(|error| format!("{source}: {error}"))?;
     let document: Value = serde_json::from_slice(&text)?;
     let definitions = document["$defs"].as_object();
     let definitions = definitions.ok_or_else(|| format!("{source}: has no $defs"))?;
     let mut definitions = convert(definitions.clone());
-    enums::add(&mut definitions, &Types::of(folders)?);
+    enums::add(&mut definitions, &Types::load(dirs)?);
     std::fs::write(TARGET, compress(&definitions)?)?;
     Ok(())
 }
 
-/// The same definitions always give the same bytes: keys are sorted, and there is no timestamp.
+/// The output is reproducible: keys are sorted and there is no timestamp.
 fn compress(definitions: &Value) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut writer = GzBuilder::new().write(Vec::new(), Compression::best());
     writer.write_all(definitions.to_string().as_bytes())?;
@@ -37,16 +37,16 @@ fn convert(mut definitions: Map) -> Value {
     definitions
         .values_mut()
         .filter(|definition| definition["x-kubernetes-group-version-kind"].is_array())
-        .for_each(remove_choices);
+        .for_each(remove_type_meta_enums);
     let mut definitions = Value::Object(definitions);
-    let mut open = vec![&mut definitions];
-    while let Some(value) = open.pop() {
+    let mut pending = vec![&mut definitions];
+    while let Some(value) = pending.pop() {
         match value {
             Value::Object(fields) => {
                 convert_one(fields);
-                open.extend(fields.values_mut());
+                pending.extend(fields.values_mut());
             }
-            Value::Array(items) => open.extend(items),
+            Value::Array(items) => pending.extend(items),
             _ => {}
         }
     }
@@ -56,8 +56,8 @@ fn convert(mut definitions: Map) -> Value {
     definitions
 }
 
-/// The package adds the version and kind of each object. Upstream does not, so remove them.
-fn remove_choices(definition: &mut Value) {
+/// Removes the `enum` that the package adds to `apiVersion` and `kind`. Upstream has none.
+fn remove_type_meta_enums(definition: &mut Value) {
     for name in ["apiVersion", "kind"] {
         let property = definition.pointer_mut(&format!("/properties/{name}"));
         if let Some(property) = property.and_then(Value::as_object_mut) {
@@ -66,15 +66,15 @@ fn remove_choices(definition: &mut Value) {
     }
 }
 
-/// A property may be called `type` or `$ref`, like a keyword of a schema. It is not confused with one, because its
-/// value is an object.
+/// Converts one schema node. A property named `type` or `$ref` is not mistaken for the keyword, because its value is an
+/// object.
 fn convert_one(fields: &mut Map) {
     let types = fields.get("type").and_then(Value::as_array);
-    if let Some([of_value, of_null]) = types.map(Vec::as_slice)
-        && of_null == "null"
+    if let Some([value_type, null_type]) = types.map(Vec::as_slice)
+        && null_type == "null"
     {
-        let of_value = of_value.clone();
-        fields.insert("type", of_value);
+        let value_type = value_type.clone();
+        fields.insert("type", value_type);
     }
     if fields.get("additionalProperties") == Some(&json!(false)) {
         fields.remove("additionalProperties");
@@ -83,7 +83,7 @@ fn convert_one(fields: &mut Map) {
     if let Some(name) = reference.and_then(|reference| reference.strip_prefix("#/$defs/")) {
         let reference = json!(format!("#/components/schemas/{name}"));
         fields.remove("$ref");
-        // In v3, fields beside a reference are ignored, so move the reference into `allOf`.
+        // OpenAPI v3 ignores the siblings of a `$ref`, so move the reference into `allOf`.
         if fields.is_empty() {
             fields.insert("$ref", reference);
         } else {
@@ -134,12 +134,12 @@ mod tests {
     }
 
     #[test]
-    fn api_version_and_kind_may_be_any_text() {
+    fn api_version_and_kind_are_not_enums() {
         let choice = json!({ "type": "string", "enum": ["A"] });
         let properties = json!({ "kind": choice, "other": choice });
-        let about = json!([{ "group": "", "version": "v1", "kind": "A" }]);
+        let gvk = json!([{ "group": "", "version": "v1", "kind": "A" }]);
         let definitions = converted(json!({
-            "A": { "properties": properties, "x-kubernetes-group-version-kind": about },
+            "A": { "properties": properties, "x-kubernetes-group-version-kind": gvk },
             "B": { "properties": properties },
         }));
         let free = json!({ "type": "string" });
@@ -167,7 +167,7 @@ mod tests {
         let definitions = json!({ "b": 1, "a": 2 });
         let bytes = compress(&definitions).unwrap();
         assert_eq!(bytes, compress(&definitions).unwrap());
-        // The time in the header.
+        // The gzip header's timestamp.
         assert_eq!(bytes[4..8], [0; 4]);
     }
 

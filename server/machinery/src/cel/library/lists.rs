@@ -1,32 +1,33 @@
-//! Functions of lists and sets.
+//! The list and set libraries.
 
 use std::cmp::Ordering;
 
-use super::Price::{Flatten, Range, Reverse, Sets, Slice, Sort, Traverse, Unit};
+use super::CostModel::{Flatten, Range, Reverse, Sets, Slice, Sort, Traverse, Unit};
 use super::Val::{Bool, Double, Duration, Int, List, Uint};
 use super::standard::add;
-use super::{Fault, Function, Meter, Outcome, Val};
+use super::{EvalError, EvalResult, Function, Meter, Val};
 use crate::cel::value::List as Items;
 
-const ONE_OF_ORDERED: &str = "int uint double bool duration timestamp string bytes: .(list($))$";
-const OF_SETS: &str = "(list(A),list(A))bool";
+const MIN_MAX_SIGNATURES: &str =
+    "int uint double bool duration timestamp string bytes: .(list($))$";
+const SET_SIGNATURE: &str = "(list(A),list(A))bool";
 
 pub(super) static ALL: &[Function] = &[
     function!("isSorted", "int uint double bool duration timestamp string bytes: .(list($))bool", Traverse, |meter|
-        [List(list)] => Ok(Bool(ordered(meter, list)?.is_sorted_by(|one, other| one.compare(*other) != Ok(Ordering::Greater))))),
+        [List(list)] => Ok(Bool(comparable_items(meter, list)?.is_sorted_by(|lhs, rhs| lhs.compare(*rhs) != Ok(Ordering::Greater))))),
     function!("sum", ".(list(int))int", Traverse, |meter| [List(list)] => sum(meter, list, Int(0))),
     function!("sum", ".(list(uint))uint", Traverse, |meter| [List(list)] => sum(meter, list, Uint(0))),
     function!("sum", ".(list(double))double", Traverse, |meter| [List(list)] => sum(meter, list, Double(0.0))),
     function!("sum", ".(list(duration))duration", Traverse, |meter| [List(list)] => sum(meter, list, Duration(0))),
-    function!("min", ONE_OF_ORDERED, Traverse, |meter| [List(list)] => extreme(meter, list, Ordering::Less, "min")),
-    function!("max", ONE_OF_ORDERED, Traverse, |meter| [List(list)] => extreme(meter, list, Ordering::Greater, "max")),
+    function!("min", MIN_MAX_SIGNATURES, Traverse, |meter| [List(list)] => min_or_max(meter, list, Ordering::Less, "min")),
+    function!("max", MIN_MAX_SIGNATURES, Traverse, |meter| [List(list)] => min_or_max(meter, list, Ordering::Greater, "max")),
     function!("indexOf", ".(list(A),A)int", Traverse, |meter|
         [List(list), value] => Ok(list.position(meter, value, 0..list.len())?.map_or(Int(-1), Val::count))),
     function!("lastIndexOf", ".(list(A),A)int", Traverse, |meter|
         [List(list), value] => Ok(list.position(meter, value, (0..list.len()).rev())?.map_or(Int(-1), Val::count))),
     function!("includes", ".(dyn,dyn)bool", Traverse, |meter|
         [List(list), value] => list.contains(meter, value).map(Bool),
-        [one, other] => one.equals(meter, other).map(Bool)),
+        [lhs, rhs] => lhs.equals(meter, rhs).map(Bool)),
     function!("first", ".(list(A))optional(A)", Unit, |meter| [List(list)] => meter.optional(list.items(meter).next().transpose()?)),
     function!("last", ".(list(A))optional(A)", Unit, |meter| [List(list)] => meter.optional(list.items(meter).next_back().transpose()?)),
     function!("slice", ".(list(A),int,int)list(A)", Slice, |meter| [List(list), Int(start), Int(end)] => slice(meter, list, start, end)),
@@ -39,27 +40,27 @@ pub(super) static ALL: &[Function] = &[
         [Int(count @ ..0)] => Err(format!("lists.range: size must be non-negative, got {count}").into()),
         [Int(count @ 1_000_001..)] => Err(format!("lists.range: size {count} exceeds maximum allowed (1000000)").into()),
         [Int(count)] => meter.list((0..count).map(|number| Ok(Int(number))))),
-    function!("distinct", ".(list(A))list(A)", Sort { of_text: false }, |meter| [List(list)] => distinct(meter, list)),
-    function!("sort", "int uint double bool duration timestamp: .(list($))list($)", Sort { of_text: false }, |meter|
+    function!("distinct", ".(list(A))list(A)", Sort { has_string: false }, |meter| [List(list)] => distinct(meter, list)),
+    function!("sort", "int uint double bool duration timestamp: .(list($))list($)", Sort { has_string: false }, |meter|
         [List(list)] => sorted(meter, list, list)),
-    function!("sort", "string bytes: .(list($))list($)", Sort { of_text: true }, |meter| [List(list)] => sorted(meter, list, list)),
-    function!("@sortByAssociatedKeys", "int uint double bool duration timestamp: .(list(A),list($))list(A)", Sort { of_text: false }, |meter|
+    function!("sort", "string bytes: .(list($))list($)", Sort { has_string: true }, |meter| [List(list)] => sorted(meter, list, list)),
+    function!("@sortByAssociatedKeys", "int uint double bool duration timestamp: .(list(A),list($))list(A)", Sort { has_string: false }, |meter|
         [List(list), List(keys)] => sorted(meter, list, keys)),
-    function!("@sortByAssociatedKeys", "string bytes: .(list(A),list($))list(A)", Sort { of_text: true }, |meter|
+    function!("@sortByAssociatedKeys", "string bytes: .(list(A),list($))list(A)", Sort { has_string: true }, |meter|
         [List(list), List(keys)] => sorted(meter, list, keys)),
-    function!("sets.contains", OF_SETS, Sets(1), |meter| [List(one), List(other)] => Ok(Bool(!has_any(meter, one, other, false)?))),
-    function!("sets.intersects", OF_SETS, Sets(1), |meter| [List(one), List(other)] => has_any(meter, other, one, true).map(Bool)),
-    function!("sets.equivalent", OF_SETS, Sets(2), |meter|
-        [List(one), List(other)] => Ok(Bool(!has_any(meter, one, other, false)? && !has_any(meter, other, one, false)?))),
+    function!("sets.contains", SET_SIGNATURE, Sets(1), |meter| [List(lhs), List(rhs)] => Ok(Bool(!has_any(meter, lhs, rhs, false)?))),
+    function!("sets.intersects", SET_SIGNATURE, Sets(1), |meter| [List(lhs), List(rhs)] => has_any(meter, rhs, lhs, true).map(Bool)),
+    function!("sets.equivalent", SET_SIGNATURE, Sets(2), |meter|
+        [List(lhs), List(rhs)] => Ok(Bool(!has_any(meter, lhs, rhs, false)? && !has_any(meter, rhs, lhs, false)?))),
 ];
 
-/// The items of a list that are to be compared.
-fn ordered<'a>(meter: &Meter<'a>, list: Items<'a>) -> Result<Vec<Val<'a>>, Fault> {
-    let checked = |item: Outcome<'a>| {
+/// Collects the elements of a list, failing if any is not comparable.
+fn comparable_items<'a>(meter: &Meter<'a>, list: Items<'a>) -> Result<Vec<Val<'a>>, EvalError> {
+    let checked = |item: EvalResult<'a>| {
         let item = item?;
-        meter.work(8 + item.bytes() / 16)?;
-        if item.compare(item) == Err(Fault::NoOverload) {
-            Err(Fault::NoOverload)
+        meter.charge(8 + item.byte_len() / 16)?;
+        if item.compare(item) == Err(EvalError::NoOverload) {
+            Err(EvalError::NoOverload)
         } else {
             Ok(item)
         }
@@ -67,24 +68,31 @@ fn ordered<'a>(meter: &Meter<'a>, list: Items<'a>) -> Result<Vec<Val<'a>>, Fault
     list.items(meter).map(checked).collect()
 }
 
-fn sum<'a>(meter: &Meter<'a>, list: Items<'a>, zero: Val<'a>) -> Outcome<'a> {
+fn sum<'a>(meter: &Meter<'a>, list: Items<'a>, zero: Val<'a>) -> EvalResult<'a> {
     list.items(meter)
         .try_fold(zero, |sum, item| add(sum, item?))
 }
 
-fn extreme<'a>(meter: &Meter<'a>, list: Items<'a>, wanted: Ordering, name: &str) -> Outcome<'a> {
-    let best = ordered(meter, list)?.into_iter().reduce(|best, item| {
-        if item.compare(best) == Ok(wanted) {
-            item
-        } else {
-            best
-        }
-    });
+fn min_or_max<'a>(
+    meter: &Meter<'a>,
+    list: Items<'a>,
+    expected: Ordering,
+    name: &str,
+) -> EvalResult<'a> {
+    let best = comparable_items(meter, list)?
+        .into_iter()
+        .reduce(|best, item| {
+            if item.compare(best) == Ok(expected) {
+                item
+            } else {
+                best
+            }
+        });
     best.ok_or_else(|| format!("{name} called on empty list").into())
 }
 
-fn slice<'a>(meter: &Meter<'a>, list: Items<'a>, start: i64, end: i64) -> Outcome<'a> {
-    let why = match (usize::try_from(start), usize::try_from(end)) {
+fn slice<'a>(meter: &Meter<'a>, list: Items<'a>, start: i64, end: i64) -> EvalResult<'a> {
+    let message = match (usize::try_from(start), usize::try_from(end)) {
         (Ok(from), Ok(to)) if from > to => {
             "start index must be less than or equal to end index".to_owned()
         }
@@ -92,21 +100,21 @@ fn slice<'a>(meter: &Meter<'a>, list: Items<'a>, start: i64, end: i64) -> Outcom
         (Ok(from), Ok(to)) => return meter.list((from..to).map(|index| list.get(meter, index))),
         _ => "negative indexes not supported".to_owned(),
     };
-    Err(format!("cannot slice({start}, {end}), {why}").into())
+    Err(format!("cannot slice({start}, {end}), {message}").into())
 }
 
-fn flattened<'a>(meter: &Meter<'a>, list: Items<'a>, depth: i64) -> Outcome<'a> {
+fn flattened<'a>(meter: &Meter<'a>, list: Items<'a>, depth: i64) -> EvalResult<'a> {
     fn add_all<'a>(
         meter: &Meter<'a>,
         list: Items<'a>,
         depth: i64,
         out: &mut Vec<Val<'a>>,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), EvalError> {
         meter.reserve(list.len() * size_of::<Val<'_>>())?;
         for item in list.items(meter) {
             match item? {
                 List(inner) if depth > 0 => {
-                    meter.deeper(|| add_all(meter, inner, depth - 1, out))?
+                    meter.descend(|| add_all(meter, inner, depth - 1, out))?
                 }
                 item => out.push(item),
             }
@@ -118,22 +126,22 @@ fn flattened<'a>(meter: &Meter<'a>, list: Items<'a>, depth: i64) -> Outcome<'a> 
     meter.list(out.into_iter().map(Ok))
 }
 
-fn distinct<'a>(meter: &Meter<'a>, list: Items<'a>) -> Outcome<'a> {
+fn distinct<'a>(meter: &Meter<'a>, list: Items<'a>) -> EvalResult<'a> {
     let mut kept = Vec::new();
-    for (item, place) in list.items(meter).zip(0..) {
+    for (item, index) in list.items(meter).zip(0..) {
         if list.position(meter, item?, kept.iter().copied())?.is_none() {
-            kept.push(place);
+            kept.push(index);
         }
     }
-    meter.list(kept.into_iter().map(|place| list.get(meter, place)))
+    meter.list(kept.into_iter().map(|index| list.get(meter, index)))
 }
 
-fn sorted<'a>(meter: &Meter<'a>, list: Items<'a>, keys: Items<'a>) -> Outcome<'a> {
-    let keys = ordered(meter, keys).map_err(|fault| {
-        if fault == Fault::NoOverload {
+fn sorted<'a>(meter: &Meter<'a>, list: Items<'a>, keys: Items<'a>) -> EvalResult<'a> {
+    let keys = comparable_items(meter, keys).map_err(|error| {
+        if error == EvalError::NoOverload {
             "list elements must be comparable".into()
         } else {
-            fault
+            error
         }
     })?;
     if keys
@@ -143,21 +151,21 @@ fn sorted<'a>(meter: &Meter<'a>, list: Items<'a>, keys: Items<'a>) -> Outcome<'a
         return Err("list elements must have the same type".into());
     }
     let is_nan = |key: Val<'_>| matches!(key, Double(number) if number.is_nan());
-    let mut places: Vec<_> = keys.into_iter().zip(0..list.len()).collect();
-    places.sort_by(|(one, _), (other, _)| {
-        one.compare(*other)
-            .unwrap_or_else(|_| is_nan(*one).cmp(&is_nan(*other)))
+    let mut keyed: Vec<_> = keys.into_iter().zip(0..list.len()).collect();
+    keyed.sort_by(|(lhs, _), (rhs, _)| {
+        lhs.compare(*rhs)
+            .unwrap_or_else(|_| is_nan(*lhs).cmp(&is_nan(*rhs)))
     });
-    meter.list(places.into_iter().map(|(_, place)| list.get(meter, place)))
+    meter.list(keyed.into_iter().map(|(_, index)| list.get(meter, index)))
 }
 
-/// Whether one of some items is in a list, or, unless `is_in`, is not.
+/// Returns whether any of `items` is in `list` (if `is_in`) or missing from it (otherwise).
 fn has_any<'a>(
     meter: &Meter<'a>,
     list: Items<'a>,
     items: Items<'a>,
     is_in: bool,
-) -> Result<bool, Fault> {
+) -> Result<bool, EvalError> {
     for item in items.items(meter) {
         if list.contains(meter, item?)? == is_in {
             return Ok(true);

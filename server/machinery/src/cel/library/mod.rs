@@ -1,18 +1,19 @@
-//! All functions of CEL. Each is a row: its name, its signatures, its price, and what it does.
+//! The CEL function library. Each function is declared with its name, signatures, cost model and implementation.
 //!
-//! Signatures stand between spaces. `(int,int)bool` is a function, and `.(string,int)bool` a method of `string`. `A` and `B`
-//! are any types. `$` stands for each of the types before the colon, if there is one.
+//! Signatures are separated by spaces. `(int,int)bool` is a global function and `.(string,int)bool` a method of
+//! `string`. `A` and `B` are type parameters. `$` expands to each of the types listed before the colon, if there is
+//! one.
 
-/// A row. The arms match the list of arguments; other arguments are an error.
+/// Declares a function. The arms match the argument list; anything else is a "no such overload" error.
 macro_rules! function {
-    ($name:expr, $signatures:expr, $price:expr, |$meter:pat_param| $($arguments:pat $(if $guard:expr)? => $result:expr),* $(,)?) => {
+    ($name:expr, $signatures:expr, $cost_model:expr, |$meter:pat_param| $($arguments:pat $(if $guard:expr)? => $result:expr),* $(,)?) => {
         Function {
             name: $name,
             signatures: $signatures,
-            price: $price,
-            run: |$meter, arguments| match *arguments {
+            cost_model: $cost_model,
+            eval: |$meter, arguments| match *arguments {
                 $($arguments $(if $guard)? => $result,)*
-                _ => Err(Fault::NoOverload),
+                _ => Err(EvalError::NoOverload),
             },
         }
     };
@@ -29,28 +30,32 @@ pub(super) mod time;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use super::cost::Price;
-use super::interpreter::{Fault, Meter, Outcome};
+use super::cost::CostModel;
+use super::interpreter::{EvalError, EvalResult, Meter};
 use super::types::Type;
 use super::value::Val;
 
-/// Functions that came with Kubernetes 1.37.
-pub(super) const NEWEST: [&str; 1] = ["includes"];
+/// Functions added in Kubernetes 1.37, which only stored expressions may use.
+pub(super) const STORED_ONLY_FUNCTIONS: [&str; 1] = ["includes"];
 
 pub(super) struct Function {
     name: &'static str,
     signatures: &'static str,
-    pub(super) price: Price,
-    pub(super) run: for<'a> fn(&Meter<'a>, &[Val<'a>]) -> Outcome<'a>,
+    pub(super) cost_model: CostModel,
+    pub(super) eval: for<'a> fn(&Meter<'a>, &[Val<'a>]) -> EvalResult<'a>,
 }
 
-/// A function that the plan carries out itself.
-const fn planned(name: &'static str, signatures: &'static str, price: Price) -> Function {
+/// Declares a function that the planner compiles to a dedicated operation.
+const fn intrinsic(
+    name: &'static str,
+    signatures: &'static str,
+    cost_model: CostModel,
+) -> Function {
     Function {
         name,
         signatures,
-        price,
-        run: |_, _| Err(Fault::NoOverload),
+        cost_model,
+        eval: |_, _| Err(EvalError::NoOverload),
     }
 }
 
@@ -60,11 +65,11 @@ pub(super) struct Overload {
     pub(super) has_target: bool,
     pub(super) parameters: Vec<Type>,
     pub(super) result: Type,
-    /// How many of `A` and `B` it has.
-    pub(super) unknowns: usize,
+    /// The number of type parameters (`A`, `B`) in the signature.
+    pub(super) type_params: usize,
 }
 
-/// All overloads with a name.
+/// Returns all overloads of the named function.
 pub(super) fn named(name: &str) -> &'static [Overload] {
     static ALL: LazyLock<HashMap<&str, Vec<Overload>>> = LazyLock::new(|| {
         let mut all: HashMap<_, Vec<_>> = HashMap::new();
@@ -77,15 +82,20 @@ pub(super) fn named(name: &str) -> &'static [Overload] {
             kubernetes::ALL,
         ];
         for function in tables.into_iter().flatten() {
-            let (each, signatures) = function
+            let (substitute, signatures) = function
                 .signatures
                 .split_once(": ")
                 .unwrap_or(("", function.signatures));
             for signature in signatures.split(' ') {
-                let each = if signature.contains('$') { each } else { "" };
+                let substitute = if signature.contains('$') {
+                    substitute
+                } else {
+                    ""
+                };
                 all.entry(function.name).or_default().extend(
-                    each.split(' ')
-                        .map(|one| overload(function, signature, one)),
+                    substitute
+                        .split(' ')
+                        .map(|type_name| overload(function, signature, type_name)),
                 );
             }
         }
@@ -94,27 +104,31 @@ pub(super) fn named(name: &str) -> &'static [Overload] {
     ALL.get(name).map_or(&[], Vec::as_slice)
 }
 
-fn overload(function: &'static Function, signature: &'static str, each: &'static str) -> Overload {
+fn overload(
+    function: &'static Function,
+    signature: &'static str,
+    substitute: &'static str,
+) -> Overload {
     let mut rest = signature.trim_start_matches('.');
     Overload {
         function,
         has_target: signature.starts_with('.'),
-        parameters: read_types(&mut rest, each),
-        result: read_type(&mut rest, each),
-        unknowns: ['A', 'B']
+        parameters: parse_types(&mut rest, substitute),
+        result: parse_type(&mut rest, substitute),
+        type_params: ['A', 'B']
             .iter()
             .filter(|name| signature.contains(**name))
             .count(),
     }
 }
 
-/// Reads `(a,b)` from the front of a text, if it is there.
-fn read_types(rest: &mut &'static str, each: &'static str) -> Vec<Type> {
+/// Parses a leading `(a,b)`, if present.
+fn parse_types(rest: &mut &'static str, substitute: &'static str) -> Vec<Type> {
     let mut types = Vec::new();
     if let Some(inside) = rest.strip_prefix('(') {
         *rest = inside;
         while !rest.starts_with(')') {
-            types.push(read_type(rest, each));
+            types.push(parse_type(rest, substitute));
             *rest = rest.trim_start_matches(',');
         }
         *rest = &rest[1..];
@@ -122,23 +136,23 @@ fn read_types(rest: &mut &'static str, each: &'static str) -> Vec<Type> {
     types
 }
 
-/// Reads a type from the front of a text. `each` is what `$` stands for.
-pub(super) fn read_type(rest: &mut &'static str, each: &'static str) -> Type {
+/// Parses a leading type. `$` is replaced by `substitute`.
+pub(super) fn parse_type(rest: &mut &'static str, substitute: &'static str) -> Type {
     let name;
     (name, *rest) = rest.split_at(rest.find(['(', ',', ')']).unwrap_or(rest.len()));
-    let parameters = read_types(rest, each);
-    match if name == "$" { each } else { name } {
-        "A" => Type::Unknown(0),
-        "B" => Type::Unknown(1),
+    let parameters = parse_types(rest, substitute);
+    match if name == "$" { substitute } else { name } {
+        "A" => Type::Var(0),
+        "B" => Type::Var(1),
         "dyn" => Type::Dyn,
-        "ip" => Type::Plain("net.IP"),
-        "cidr" => Type::Plain("net.CIDR"),
-        "url" => Type::Plain("kubernetes.URL"),
-        "quantity" => Type::Plain("kubernetes.Quantity"),
-        "semver" => Type::Plain("kubernetes.Semver"),
-        "format" => Type::Plain("kubernetes.NamedFormat"),
-        "optional" => Type::Of("optional_type", parameters.into()),
-        name if parameters.is_empty() => Type::Plain(name),
-        name => Type::Of(name, parameters.into()),
+        "ip" => Type::Primitive("net.IP"),
+        "cidr" => Type::Primitive("net.CIDR"),
+        "url" => Type::Primitive("kubernetes.URL"),
+        "quantity" => Type::Primitive("kubernetes.Quantity"),
+        "semver" => Type::Primitive("kubernetes.Semver"),
+        "format" => Type::Primitive("kubernetes.NamedFormat"),
+        "optional" => Type::Parameterized("optional_type", parameters.into()),
+        name if parameters.is_empty() => Type::Primitive(name),
+        name => Type::Parameterized(name, parameters.into()),
     }
 }

@@ -1,77 +1,77 @@
-//! Functions of text, and regular expressions. Places in a text count characters, not bytes.
+//! The string and regex libraries. String indices count characters, not bytes.
 
 use regex::Regex;
 
-use super::Price::{
-    Contains, Find, Join, Matches, Quote, Read, Replace, Rewrite, Split, StartsWith, Traverse, Unit,
+use super::CostModel::{
+    Contains, Find, Join, Matches, Quote, Replace, Rewrite, Scan, Split, StartsWith, Traverse, Unit,
 };
-use super::Val::{Bool, Int, List, Text};
-use super::{Fault, Function, Meter, Outcome, Val, format};
-use crate::apiextensions::Pattern;
-use crate::apiextensions::crd::pattern;
+use super::Val::{Bool, Int, List, Str};
+use super::{EvalError, EvalResult, Function, Meter, Val, format};
 use crate::cel::value::List as Items;
+use crate::regexp;
+use crate::regexp::Pattern;
 
 const SEARCH: &str = ".(string,string)int .(string,string,int)int";
 
 pub(super) static ALL: &[Function] = &[
-    function!("contains", ".(string,string)bool", Contains, |_| [Text(text), Text(part)] => Ok(Bool(text.contains(part)))),
-    function!("startsWith", ".(string,string)bool", StartsWith, |_| [Text(text), Text(part)] => Ok(Bool(text.starts_with(part)))),
-    function!("endsWith", ".(string,string)bool", StartsWith, |_| [Text(text), Text(part)] => Ok(Bool(text.ends_with(part)))),
-    function!("charAt", ".(string,int)string", Unit, |_| [Text(text), Int(index)] => {
-        let rest = &text[place(text, index)?..];
-        Ok(Text(&rest[..rest.chars().next().map_or(0, char::len_utf8)]))
+    function!("contains", ".(string,string)bool", Contains, |_| [Str(text), Str(part)] => Ok(Bool(text.contains(part)))),
+    function!("startsWith", ".(string,string)bool", StartsWith, |_| [Str(text), Str(part)] => Ok(Bool(text.starts_with(part)))),
+    function!("endsWith", ".(string,string)bool", StartsWith, |_| [Str(text), Str(part)] => Ok(Bool(text.ends_with(part)))),
+    function!("charAt", ".(string,int)string", Unit, |_| [Str(text), Int(index)] => {
+        let rest = &text[byte_offset(text, index)?..];
+        Ok(Str(&rest[..rest.chars().next().map_or(0, char::len_utf8)]))
     }),
     function!("indexOf", SEARCH, Traverse, |_|
-    [Text(text), Text(part)] => Ok(index(text, text.find(part))),
-    [Text(text), Text(part), Int(from)] => {
-        let from = place_or_end(text, from)?;
+    [Str(text), Str(part)] => Ok(index(text, text.find(part))),
+    [Str(text), Str(part), Int(from)] => {
+        let from = byte_offset_or_end(text, from)?;
         Ok(index(text, text[from..].find(part).map(|found| from + found)))
     }),
     function!("lastIndexOf", SEARCH, Traverse, |_|
-    [Text(text), Text(part)] => Ok(index(text, text.rfind(part))),
-    [Text(text), Text(part), Int(last)] => {
-        let last = place_or_end(text, last)?;
+    [Str(text), Str(part)] => Ok(index(text, text.rfind(part))),
+    [Str(text), Str(part), Int(last)] => {
+        let last = byte_offset_or_end(text, last)?;
         let head = (last..=last + part.len()).rev().find_map(|end| text.get(..end)).unwrap_or_default();
         Ok(index(text, head.rfind(part).filter(|_| last < text.len() || part.is_empty())))
     }),
-    function!("lowerAscii", ".(string)string", Rewrite, |meter| [Text(text)] => meter.text(text.to_ascii_lowercase())),
-    function!("upperAscii", ".(string)string", Rewrite, |meter| [Text(text)] => meter.text(text.to_ascii_uppercase())),
-    function!("trim", ".(string)string", Rewrite, |_| [Text(text)] => Ok(Text(text.trim()))),
+    function!("lowerAscii", ".(string)string", Rewrite, |meter| [Str(text)] => meter.string(text.to_ascii_lowercase())),
+    function!("upperAscii", ".(string)string", Rewrite, |meter| [Str(text)] => meter.string(text.to_ascii_uppercase())),
+    function!("trim", ".(string)string", Rewrite, |_| [Str(text)] => Ok(Str(text.trim()))),
     function!("substring", ".(string,int)string .(string,int,int)string", Rewrite, |_|
-        [Text(text), Int(start)] => Ok(Text(&text[place(text, start)?..])),
-        [Text(_), Int(start), Int(end)] if start > end => Err(format!("invalid substring range. start: {start}, end: {end}").into()),
-        [Text(text), Int(start), Int(end)] => Ok(Text(&text[place(text, start)?..place(text, end)?]))),
+        [Str(text), Int(start)] => Ok(Str(&text[byte_offset(text, start)?..])),
+        [Str(_), Int(start), Int(end)] if start > end => Err(format!("invalid substring range. start: {start}, end: {end}").into()),
+        [Str(text), Int(start), Int(end)] => Ok(Str(&text[byte_offset(text, start)?..byte_offset(text, end)?]))),
     function!("replace", ".(string,string,string)string .(string,string,string,int)string", Replace, |meter|
-    [Text(text), Text(old), Text(new), ref most @ ..] => {
-        let count = text.matches(old).take(limit(most)?).count();
+    [Str(text), Str(old), Str(new), ref max @ ..] => {
+        let count = text.matches(old).take(limit(max)?).count();
         meter.reserve(count.saturating_mul(new.len()))?;
-        meter.text(text.replacen(old, new, count))
+        meter.string(text.replacen(old, new, count))
     }),
     function!("split", ".(string,string)list(string) .(string,string,int)list(string)", Split, |meter|
-        [Text(text), Text(""), ref most @ ..] => {
-            let parts = text.splitn(limit(most)?.saturating_add(1), "").skip(1);
-            meter.list(parts.filter(|part| !part.is_empty()).map(|part| Ok(Text(part))))
+        [Str(text), Str(""), ref max @ ..] => {
+            let parts = text.splitn(limit(max)?.saturating_add(1), "").skip(1);
+            meter.list(parts.filter(|part| !part.is_empty()).map(|part| Ok(Str(part))))
         },
-        [Text(text), Text(between), ref most @ ..] => meter.list(text.splitn(limit(most)?, between).map(|part| Ok(Text(part))))),
+        [Str(text), Str(separator), ref max @ ..] => meter.list(text.splitn(limit(max)?, separator).map(|part| Ok(Str(part))))),
     function!("join", ".(list(string))string .(list(string),string)string", Join, |meter|
         [List(list)] => join(meter, list, ""),
-        [List(list), Text(between)] => join(meter, list, between)),
-    function!("strings.quote", "(string)string", Quote, |meter| [Text(text)] => meter.text(format::quoted(text))),
-    function!("format", ".(string,list(dyn))string", Read(1), |meter| [Text(text), List(values)] => format::format(meter, text, values)),
+        [List(list), Str(separator)] => join(meter, list, separator)),
+    function!("strings.quote", "(string)string", Quote, |meter| [Str(text)] => meter.string(format::quoted(text))),
+    function!("format", ".(string,list(dyn))string", Scan(1), |meter| [Str(text), List(values)] => format::format(meter, text, values)),
     function!("matches", "(string,string)bool .(string,string)bool", Matches, |meter|
-        [Text(text), pattern] => search(meter, text, pattern, "", |regex| Ok(Bool(regex.is_match(text))))),
-    function!("find", ".(string,string)string", Find, |meter| [Text(text), pattern] => {
-        search(meter, text, pattern, "Illegal regex: ", |regex| Ok(Text(regex.find(text).map_or("", |found| found.as_str()))))
+        [Str(text), pattern] => search(meter, text, pattern, "", |regex| Ok(Bool(regex.is_match(text))))),
+    function!("find", ".(string,string)string", Find, |meter| [Str(text), pattern] => {
+        search(meter, text, pattern, "Illegal regex: ", |regex| Ok(Str(regex.find(text).map_or("", |found| found.as_str()))))
     }),
-    function!("findAll", ".(string,string)list(string) .(string,string,int)list(string)", Find, |meter| [Text(text), pattern, ref most @ ..] => {
-        // The search for each match may read the whole rest.
-        let each = |found| meter.work(text.len() / 16).map(|()| Text(regex::Match::as_str(&found)));
-        search(meter, text, pattern, "Illegal regex: ", |regex| meter.list(regex.find_iter(text).take(limit(most)?).map(each)))
+    function!("findAll", ".(string,string)list(string) .(string,string,int)list(string)", Find, |meter| [Str(text), pattern, ref max @ ..] => {
+        // Finding each match may scan the entire remaining input.
+        let each = |found| meter.charge(text.len() / 16).map(|()| Str(regex::Match::as_str(&found)));
+        search(meter, text, pattern, "Illegal regex: ", |regex| meter.list(regex.find_iter(text).take(limit(max)?).map(each)))
     }),
 ];
 
-/// The byte at which a character begins, or the end of the text.
-fn place(text: &str, index: i64) -> Result<usize, Fault> {
+/// Converts a character index to a byte offset. The index may point to the end of the string.
+fn byte_offset(text: &str, index: i64) -> Result<usize, EvalError> {
     let mut rest = text.chars();
     match usize::try_from(index) {
         Ok(index) if index == 0 || rest.nth(index - 1).is_some() => {
@@ -81,10 +81,10 @@ fn place(text: &str, index: i64) -> Result<usize, Fault> {
     }
 }
 
-fn place_or_end(text: &str, index: i64) -> Result<usize, Fault> {
-    place(text, index).or_else(|fault| {
+fn byte_offset_or_end(text: &str, index: i64) -> Result<usize, EvalError> {
+    byte_offset(text, index).or_else(|error| {
         if index < 0 {
-            Err(fault)
+            Err(error)
         } else {
             Ok(text.len())
         }
@@ -95,51 +95,51 @@ fn index<'a>(text: &str, byte: Option<usize>) -> Val<'a> {
     byte.map_or(Int(-1), |byte| Val::count(text[..byte].chars().count()))
 }
 
-/// A last argument that says how many. If it is missing or negative, there is no limit.
-fn limit(rest: &[Val<'_>]) -> Result<usize, Fault> {
+/// Reads an optional trailing limit argument. Absent or negative means unlimited.
+fn limit(rest: &[Val<'_>]) -> Result<usize, EvalError> {
     match rest {
         [] => Ok(usize::MAX),
-        [Int(most)] => Ok(usize::try_from(*most).unwrap_or(usize::MAX)),
-        _ => Err(Fault::NoOverload),
+        [Int(max)] => Ok(usize::try_from(*max).unwrap_or(usize::MAX)),
+        _ => Err(EvalError::NoOverload),
     }
 }
 
-fn join<'a>(meter: &Meter<'a>, list: Items<'a>, between: &str) -> Outcome<'a> {
-    let text = |item: Outcome<'a>| match item? {
-        Text(text) => meter.reserve(text.len() + between.len()).map(|()| text),
-        _ => Err(Fault::NoOverload),
+fn join<'a>(meter: &Meter<'a>, list: Items<'a>, separator: &str) -> EvalResult<'a> {
+    let text = |item: EvalResult<'a>| match item? {
+        Str(text) => meter.reserve(text.len() + separator.len()).map(|()| text),
+        _ => Err(EvalError::NoOverload),
     };
-    meter.text(
+    meter.string(
         list.items(meter)
             .map(text)
             .collect::<Result<Vec<_>, _>>()?
-            .join(between),
+            .join(separator),
     )
 }
 
-/// Uses a regular expression on a text. `blame` begins the error if it is none.
+/// Applies a regular expression to a string. `error_prefix` starts the error message if the pattern is invalid.
 fn search<'a>(
     meter: &Meter<'a>,
     text: &str,
     pattern: Val<'a>,
-    blame: &str,
-    look: impl FnOnce(&Regex) -> Outcome<'a>,
-) -> Outcome<'a> {
+    error_prefix: &str,
+    apply: impl FnOnce(&Regex) -> EvalResult<'a>,
+) -> EvalResult<'a> {
     let size = |pattern: &Pattern| usize::try_from(pattern.size).unwrap_or(usize::MAX);
     let read;
     let pattern = match pattern {
         Val::Pattern(pattern) => pattern,
-        Text(written) => {
-            meter.work(2000 + 500 * written.len())?;
-            if let Some(why) = pattern::fault(written) {
-                return Err(format!("{blame}{why}").into());
+        Str(source) => {
+            meter.charge(2000 + 500 * source.len())?;
+            if let Some(message) = regexp::syntax_error(source) {
+                return Err(format!("{error_prefix}{message}").into());
             }
-            read = Pattern::read(written).ok_or(Fault::TooExpensive)?;
-            meter.work(100 * size(&read))?;
+            read = Pattern::parse(source).ok_or(EvalError::CostLimitExceeded)?;
+            meter.charge(100 * size(&read))?;
             &read
         }
-        _ => return Err(Fault::NoOverload),
+        _ => return Err(EvalError::NoOverload),
     };
-    meter.work(text.len().saturating_mul(size(pattern)) / 8)?;
-    look(pattern.regex().ok_or(Fault::TooExpensive)?)
+    meter.charge(text.len().saturating_mul(size(pattern)) / 8)?;
+    apply(pattern.regex().ok_or(EvalError::CostLimitExceeded)?)
 }

@@ -1,33 +1,37 @@
-//! Documents of custom kinds.
+//! Documents for custom resources.
 
 use std::sync::Arc;
 
 use super::*;
-use crate::apiextensions::{Custom, Document};
+use crate::apiextensions::{CrdInfo, LazySchema};
 
-/// Kinds with one custom kind more, whose objects can be selected by a field.
-fn with(schema: &Value) -> Kinds {
-    let mut kind = Kind::clone(Kinds::builtin().at("apps", "v1", "deployments").unwrap());
+/// Returns the built-in resources plus a custom resource with one selectable field.
+fn with(schema: &Value) -> Scheme {
+    let mut kind = ApiResource::clone(
+        Scheme::builtin()
+            .find_resource("apps", "v1", "deployments")
+            .unwrap(),
+    );
     kind.group = "stable.example.com".to_owned();
     kind.kind = "CronTab".to_owned();
     kind.plural = "crontabs".to_owned();
     kind.schema = None;
     kind.selectable = vec!["spec.color".to_owned()];
-    kind.custom = Some(Arc::new(Custom {
-        schema: Document::of(schema),
-        ..Custom::default()
+    kind.custom = Some(Arc::new(CrdInfo {
+        schema: LazySchema::new(schema),
+        ..CrdInfo::default()
     }));
-    Kinds::builtin().with([Arc::new(kind)])
+    Scheme::builtin().with_custom_resources([Arc::new(kind)])
 }
 
 const NAME: &str = "apis/stable.example.com/v1";
 
-/// The definition of objects in both forms.
+/// Returns the object's definition in v3 and v2.
 fn published(schema: &Value) -> [Value; 2] {
     let kinds = with(schema);
     let name = "com.example.stable.v1.CronTab";
     let new = document(&kinds, NAME).unwrap();
-    let old = version_2(&kinds);
+    let old = v2_json(&kinds);
     [
         new["components"]["schemas"][name].clone(),
         old["definitions"][name].clone(),
@@ -35,7 +39,7 @@ fn published(schema: &Value) -> [Value; 2] {
 }
 
 #[test]
-fn a_custom_kind_has_a_document_like_others() {
+fn custom_resources_are_published() {
     let schema = json!({ "type": "object", "properties": { "spec": { "type": "object" } } });
     let kinds = with(&schema);
     assert_eq!(names(&kinds).last().unwrap(), NAME);
@@ -141,7 +145,7 @@ fn schemas_are_published_with_the_fields_of_all_objects() {
 }
 
 #[test]
-fn open_schemas_do_not_list_fields() {
+fn schemas_that_preserve_unknown_fields_have_no_properties() {
     for schema in [
         Value::Null,
         json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true }),
@@ -154,7 +158,7 @@ fn open_schemas_do_not_list_fields() {
 }
 
 #[test]
-fn embedded_objects_say_what_they_are() {
+fn embedded_resources_require_kind_and_api_version() {
     let [new, old] = published(&json!({
         "type": "object",
         "properties": {

@@ -1,4 +1,4 @@
-//! Checks that kubectl finds what it looks for in the documents, and that the documents are consistent.
+//! Checks that the documents are consistent and contain what kubectl needs.
 
 mod custom;
 
@@ -6,17 +6,17 @@ use std::collections::HashSet;
 
 use super::*;
 
-/// All strings in fields named `$ref`.
+/// Returns all `$ref` values.
 fn references(tree: &Value) -> Vec<&str> {
     let mut found = Vec::new();
-    let mut open = vec![tree];
-    while let Some(value) = open.pop() {
+    let mut stack = vec![tree];
+    while let Some(value) = stack.pop() {
         match value {
             Value::Object(fields) => {
                 found.extend(fields.get("$ref").and_then(Value::as_str));
-                open.extend(fields.values());
+                stack.extend(fields.values());
             }
-            Value::Array(items) => open.extend(items),
+            Value::Array(items) => stack.extend(items),
             _ => {}
         }
     }
@@ -30,7 +30,7 @@ fn parameter_names(operation: &Value) -> Vec<&str> {
 
 #[test]
 fn there_is_a_document_for_each_group_version() {
-    let kinds = Kinds::builtin();
+    let kinds = Scheme::builtin();
     let names = names(kinds);
     assert_eq!(names[0], "api/v1");
     assert!(names.contains(&"apis/apps/v1".to_owned()));
@@ -38,13 +38,13 @@ fn there_is_a_document_for_each_group_version() {
     assert_eq!(unique.len(), names.len());
     assert!(document(kinds, "apis/apps/v2").is_none());
     let documents = documents(kinds);
-    let made: Vec<String> = documents.iter().map(|(name, _)| name.clone()).collect();
-    assert_eq!(made, names);
+    let generated: Vec<String> = documents.iter().map(|(name, _)| name.clone()).collect();
+    assert_eq!(generated, names);
 }
 
 #[test]
 fn references_resolve_and_no_schema_is_unused() {
-    for (name, document) in documents(Kinds::builtin()) {
+    for (name, document) in documents(Scheme::builtin()) {
         let schemas = document["components"]["schemas"].as_object().unwrap();
         let referred: HashSet<&str> = references(&document)
             .into_iter()
@@ -57,16 +57,16 @@ fn references_resolve_and_no_schema_is_unused() {
 
 #[test]
 fn kubectl_finds_that_the_server_validates_fields() {
-    for (name, document) in documents(Kinds::builtin()) {
-        for kind in Kinds::builtin().all() {
-            if name_of(kind) != name || !kind.offers("patch") {
+    for (name, document) in documents(Scheme::builtin()) {
+        for kind in Scheme::builtin().all() {
+            if document_name(kind) != name || !kind.supports_verb("patch") {
                 continue;
             }
-            let about = json!({ "group": kind.group, "version": kind.version, "kind": kind.kind });
+            let gvk = json!({ "group": kind.group, "version": kind.version, "kind": kind.kind });
             let paths = document["paths"].as_object().unwrap().values();
             let mut patches = paths.filter_map(|path| path.get("patch"));
             let patch = patches
-                .find(|patch| patch["x-kubernetes-group-version-kind"] == about)
+                .find(|patch| patch["x-kubernetes-group-version-kind"] == gvk)
                 .unwrap();
             assert_eq!(patch["x-kubernetes-action"], "patch");
             assert_eq!(
@@ -79,14 +79,14 @@ fn kubectl_finds_that_the_server_validates_fields() {
 
 #[test]
 fn explain_finds_the_schema_by_the_path() {
-    let apps = document(Kinds::builtin(), "apis/apps/v1").unwrap();
+    let apps = document(Scheme::builtin(), "apis/apps/v1").unwrap();
     let path = &apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments"];
-    let about = &path["post"]["x-kubernetes-group-version-kind"];
-    assert_eq!(*about, path["get"]["x-kubernetes-group-version-kind"]);
+    let gvk = &path["post"]["x-kubernetes-group-version-kind"];
+    assert_eq!(*gvk, path["get"]["x-kubernetes-group-version-kind"]);
     let schemas = apps["components"]["schemas"].as_object().unwrap();
     let mut schemas = schemas.values();
     let schema = schemas
-        .find(|schema| schema["x-kubernetes-group-version-kind"][0] == *about)
+        .find(|schema| schema["x-kubernetes-group-version-kind"][0] == *gvk)
         .unwrap();
     assert!(schema["properties"]["spec"].is_object());
     assert!(schema["description"].is_string());
@@ -94,7 +94,7 @@ fn explain_finds_the_schema_by_the_path() {
 
 #[test]
 fn explain_shows_the_possible_values_of_a_field() {
-    let kinds = Kinds::builtin();
+    let kinds = Scheme::builtin();
     let apps = document(kinds, "apis/apps/v1").unwrap();
     let name = "io.k8s.api.apps.v1.DeploymentStrategy";
     let field = &apps["components"]["schemas"][name]["properties"]["type"];
@@ -111,10 +111,10 @@ fn explain_shows_the_possible_values_of_a_field() {
         ]
     );
     assert_eq!(
-        version_2(kinds)["definitions"][name]["properties"]["type"],
+        v2_json(kinds)["definitions"][name]["properties"]["type"],
         *field
     );
-    // For a list, the items have the values.
+    // For a list, the enum is on the items.
     let storage = document(kinds, "api/v1").unwrap();
     let modes = &storage["components"]["schemas"]["io.k8s.api.core.v1.PersistentVolumeClaimSpec"];
     let modes = &modes["properties"]["accessModes"];
@@ -124,7 +124,7 @@ fn explain_shows_the_possible_values_of_a_field() {
 
 #[test]
 fn paths_and_operation_names_match_upstream() {
-    let kinds = Kinds::builtin();
+    let kinds = Scheme::builtin();
     let core = document(kinds, "api/v1").unwrap();
     let id = |path: &str, method: &str| core["paths"][path][method]["operationId"].clone();
     let pods = "/api/v1/namespaces/{namespace}/pods";
@@ -158,7 +158,7 @@ fn paths_and_operation_names_match_upstream() {
 #[test]
 fn names_of_operations_are_unique() {
     let mut seen = HashSet::new();
-    for (_, document) in documents(Kinds::builtin()) {
+    for (_, document) in documents(Scheme::builtin()) {
         for (path, item) in document["paths"].as_object().unwrap() {
             for (method, operation) in item.as_object().unwrap() {
                 if method != "parameters" {
@@ -172,7 +172,7 @@ fn names_of_operations_are_unique() {
 
 #[test]
 fn version_2_has_all_paths_and_no_syntax_of_version_3() {
-    let document = version_2(Kinds::builtin());
+    let document = v2_json(Scheme::builtin());
     assert_eq!(document["swagger"], "2.0");
     let definitions = document["definitions"].as_object().unwrap();
     for reference in references(&document) {
@@ -193,7 +193,7 @@ fn version_2_has_all_paths_and_no_syntax_of_version_3() {
         &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
     assert!(parameter_names(patch).contains(&"fieldValidation"));
     assert_eq!(patch["consumes"].as_array().unwrap().len(), 4);
-    let count: usize = documents(Kinds::builtin())
+    let count: usize = documents(Scheme::builtin())
         .iter()
         .map(|(_, document)| document["paths"].as_object().unwrap().len())
         .sum();
@@ -208,8 +208,8 @@ fn the_index_has_the_url_of_each_document() {
 }
 
 #[test]
-fn api_version_and_kind_may_be_any_text() {
-    let roles = document(Kinds::builtin(), "apis/rbac.authorization.k8s.io/v1").unwrap();
+fn api_version_and_kind_are_plain_strings() {
+    let roles = document(Scheme::builtin(), "apis/rbac.authorization.k8s.io/v1").unwrap();
     let role = &roles["components"]["schemas"]["io.k8s.api.rbac.v1.Role"]["properties"];
     for name in ["apiVersion", "kind"] {
         assert_eq!(role[name]["type"], "string");

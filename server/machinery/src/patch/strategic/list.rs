@@ -1,10 +1,10 @@
-//! Lists that a strategic merge patch merges: which items go together, and in which order they end up.
+//! List merging for strategic merge patch: matching items by merge key and ordering the result.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::discriminant;
 
 use super::{
-    Known, PATCH, go_list, go_map, inapplicable, merge_map, plain_item, unknown_directive,
+    PATCH, PatchMeta, go_list, go_map, inapplicable, merge_map, strip_item, unknown_directive,
 };
 use crate::json::Value;
 use crate::meta::status::Status;
@@ -12,17 +12,17 @@ use crate::meta::status::Status;
 /// Merges the items of a patch into a list. Returns the merged list, with new items last, and the items of the patch
 /// that are not directives.
 pub(super) fn merge(
-    known: Known<'_>,
+    meta: PatchMeta<'_>,
     live: &[Value],
     patch: &[Value],
 ) -> Result<(Vec<Value>, Vec<Value>), Status> {
     match element(live, patch)? {
         None => Ok((Vec::new(), Vec::new())),
         Some(Value::Object(_)) => {
-            let key = known.merge_key().ok_or_else(|| {
+            let key = meta.merge_key().ok_or_else(|| {
                 Status::bad_request("cannot merge lists without merge key for type struct")
             })?;
-            merge_maps(known.items(), live, patch, key)
+            merge_maps(meta.items(), live, patch, key)
         }
         Some(_) => {
             let mut seen = HashSet::new();
@@ -33,7 +33,7 @@ pub(super) fn merge(
     }
 }
 
-/// The first value of the lists. All their values must be of one type.
+/// Returns the first element of either list. Fails unless all elements have the same type.
 fn element<'a>(live: &'a [Value], patch: &'a [Value]) -> Result<Option<&'a Value>, Status> {
     let Some(first) = live.iter().chain(patch).next() else {
         return Ok(None);
@@ -54,7 +54,7 @@ fn element<'a>(live: &'a [Value], patch: &'a [Value]) -> Result<Option<&'a Value
 }
 
 fn merge_maps(
-    items: Known<'_>,
+    items: PatchMeta<'_>,
     live: &[Value],
     patch: &[Value],
     key: &str,
@@ -77,7 +77,7 @@ fn merge_maps(
         }
     }
     if is_replaced {
-        let replaced: Vec<Value> = changes.into_iter().filter_map(plain_item).collect();
+        let replaced: Vec<Value> = changes.into_iter().filter_map(strip_item).collect();
         return Ok((replaced.clone(), replaced));
     }
     let is_deleted = |item: &Value| item.get(key).is_some_and(|value| deleted.contains(value));
@@ -86,22 +86,25 @@ fn merge_maps(
         .filter(|item| !is_deleted(item))
         .cloned()
         .collect();
-    let mut places: HashMap<Value, usize> = HashMap::new();
-    for (place, item) in merged.iter().enumerate() {
+    let mut positions: HashMap<Value, usize> = HashMap::new();
+    for (position, item) in merged.iter().enumerate() {
         if let Some(value) = item.get(key) {
-            // If two live items have the same key, the patch changes the first. Examples are ports of a service that
-            // differ only in their protocol.
-            places.entry(value.clone()).or_insert(place);
+            // If two live items have the same key, the patch changes the first. This happens with Service ports that
+            // differ only in protocol.
+            positions.entry(value.clone()).or_insert(position);
         }
     }
     for change in &changes {
         let value = identity(change, Some(key))?;
-        match (places.get(value).map(|place| &mut merged[*place]), change) {
+        match (
+            positions.get(value).map(|position| &mut merged[*position]),
+            change,
+        ) {
             (Some(Value::Object(live)), Value::Object(change)) => merge_map(items, live, change)?,
             _ => {
                 if let Value::Object(change) = change {
-                    places.insert(value.clone(), merged.len());
-                    merged.push(Value::Object(super::plain_map(change)));
+                    positions.insert(value.clone(), merged.len());
+                    merged.push(Value::Object(super::strip_map(change)));
                 }
             }
         }
@@ -109,7 +112,7 @@ fn merge_maps(
     Ok((merged, changes.into_iter().cloned().collect()))
 }
 
-/// What identifies an item: the value of its merge key, or the whole item if there is no such key.
+/// Returns the value of an item's `patchMergeKey`, or the item itself if the list has none.
 fn identity<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, Status> {
     let (Some(key), Value::Object(fields)) = (key, item) else {
         return Ok(item);
@@ -122,34 +125,34 @@ fn identity<'a>(item: &'a Value, key: Option<&str>) -> Result<&'a Value, Status>
     })
 }
 
-/// Sorts a merged list, which has the live items in their order, and new ones last. The `wanted` items get the order of
-/// `wanted`. Items that only the live list has keep their order, and stay before the first wanted item that follows
-/// them there. A new wanted item goes as far to the front as its order allows. So a container that a patch adds becomes
-/// the first, as in upstream's tutorial.
-pub(super) fn in_order(
+/// Sorts a merged list, which holds the live items in order followed by the new ones. Items named in `order` follow
+/// that order. Live-only items keep their relative order and stay ahead of the first named item that follows them in
+/// the live list. A new item goes as far to the front as `order` allows, so a container added by a patch comes first,
+/// as in upstream's tutorial.
+pub(super) fn normalize_order(
     merged: Vec<Value>,
-    wanted: &[Value],
+    order: &[Value],
     live: &[Value],
     key: Option<&str>,
 ) -> Result<Vec<Value>, Status> {
-    let wanted = places(wanted, key)?;
-    let live = places(live, key)?;
-    let mut chosen = Vec::new();
+    let order = positions(order, key)?;
+    let live = positions(live, key)?;
+    let mut ordered_items = Vec::new();
     let mut others = Vec::new();
     for item in merged {
         let identity = identity(&item, key)?;
         let in_live = live.get(identity).copied();
-        match wanted.get(identity).copied() {
-            Some(place) => chosen.push((place, in_live, item)),
+        match order.get(identity).copied() {
+            Some(position) => ordered_items.push((position, in_live, item)),
             None => others.push((in_live.unwrap_or(usize::MAX), item)),
         }
     }
-    chosen.sort_by_key(|(place, _, _)| *place);
-    let mut sorted = Vec::with_capacity(chosen.len() + others.len());
+    ordered_items.sort_by_key(|(position, _, _)| *position);
+    let mut sorted = Vec::with_capacity(ordered_items.len() + others.len());
     let mut others = others.into_iter().peekable();
-    for (_, in_live, item) in chosen {
-        if let Some(place) = in_live {
-            while let Some((_, other)) = others.next_if(|(other, _)| *other < place) {
+    for (_, in_live, item) in ordered_items {
+        if let Some(position) = in_live {
+            while let Some((_, other)) = others.next_if(|(other, _)| *other < position) {
                 sorted.push(other);
             }
         }
@@ -159,16 +162,19 @@ pub(super) fn in_order(
     Ok(sorted)
 }
 
-/// The first place of each item.
-fn places<'a>(items: &'a [Value], key: Option<&str>) -> Result<HashMap<&'a Value, usize>, Status> {
-    let mut places = HashMap::with_capacity(items.len());
-    for (place, item) in items.iter().enumerate() {
-        places.entry(identity(item, key)?).or_insert(place);
+/// Maps each item's identity to its first position.
+fn positions<'a>(
+    items: &'a [Value],
+    key: Option<&str>,
+) -> Result<HashMap<&'a Value, usize>, Status> {
+    let mut positions = HashMap::with_capacity(items.len());
+    for (position, item) in items.iter().enumerate() {
+        positions.entry(identity(item, key)?).or_insert(position);
     }
-    Ok(places)
+    Ok(positions)
 }
 
-/// Refuses an order that does not name each item of the patch, in the order of the patch.
+/// Checks that `$setElementOrder` lists every item of the patch, in the same order.
 pub(super) fn check_order(
     patch: &[Value],
     order: &[Value],
@@ -179,10 +185,10 @@ pub(super) fn check_order(
     }
     let mut ordered = order.iter();
     for item in patch.iter().filter(|item| item.get(PATCH).is_none()) {
-        let wanted = identity(item, key)?;
+        let order_key = identity(item, key)?;
         loop {
             match ordered.next() {
-                Some(next) if identity(next, key)? == wanted => break,
+                Some(next) if identity(next, key)? == order_key => break,
                 Some(_) => {}
                 None => {
                     return Err(Status::bad_request(format!(

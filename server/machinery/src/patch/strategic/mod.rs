@@ -1,13 +1,14 @@
-//! Strategic merge patch: a merge patch that knows from the schema which lists are merged, and takes directives.
+//! Strategic merge patch: a merge patch that merges lists according to the schema's `patchStrategy` and supports
+//! directives.
 //!
-//! - `$patch: replace` or `delete` beside the fields of a map replaces or empties it; `merge` is the default. In an
-//!   item of a merged list, `delete` removes the item of that key, `replace` drops all existing items.
+//! - `$patch: replace` or `delete` in a map replaces or empties it; `merge` is the default. In an item of a merged
+//!   list, `delete` removes the item with that merge key, and `replace` drops all existing items.
 //! - `$retainKeys` removes the fields that it does not list.
 //! - `$deleteFromPrimitiveList/<field>` removes values from a list.
-//! - `$setElementOrder/<field>` gives the order of a list.
+//! - `$setElementOrder/<field>` sets the order of a list.
 //!
-//! Where the schema knows nothing, maps merge and lists are replaced, as in a merge patch. Recursion is bounded by the
-//! depth of the patch, which [`super::apply`] checks.
+//! Fields without a schema behave as in a JSON merge patch. Recursion is bounded by the depth of the patch, which
+//! [`super::apply`] checks.
 
 mod list;
 
@@ -17,29 +18,29 @@ use std::collections::HashSet;
 use super::{cannot_unmarshal, inapplicable};
 use crate::json::{Map, Text, Value};
 use crate::meta::status::{Reason, Status};
-use crate::scheme::schema::{Schema, Schemas, Shape};
+use crate::scheme::schema::{Models, Schema, Shape};
 
-/// About the most bytes in memory of all lists that a patch merges. A patch may name an item many times, and each time
-/// the lists in it are merged as a whole.
-const MAX_MERGED: usize = 64 << 20;
+/// Limits the approximate total in-memory size of the lists that a patch merges. A patch may repeat an item many times,
+/// and each repetition merges that item's lists in full.
+const MAX_MERGED_BYTES: usize = 64 << 20;
 
-/// Replaces or deletes the map that it is in.
+/// Replaces or deletes the enclosing map.
 const PATCH: &str = "$patch";
-/// Lists the fields that stay.
+/// Lists the fields to keep.
 const RETAIN_KEYS: &str = "$retainKeys";
-/// Before a `/` and the name of a list.
-const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList";
-/// Before a `/` and the name of a list.
-const SET_ORDER: &str = "$setElementOrder";
+/// Followed by `/` and the name of a list field.
+const DELETE_FROM_PRIMITIVE_LIST: &str = "$deleteFromPrimitiveList";
+/// Followed by `/` and the name of a list field.
+const SET_ELEMENT_ORDER: &str = "$setElementOrder";
 
-/// The only map whose patch strategy is `replace`, and the definition that it is in. All other maps are merged.
+/// The schema and field name of the only map whose patch strategy is `replace`. All other maps are merged.
 const REPLACED_MAP: (&str, &str) = ("io.k8s.api.policy.v1.PodDisruptionBudgetSpec", "selector");
 
-/// Applies a strategic merge patch to an object of a schema.
+/// Applies a strategic merge patch to an object with the given schema.
 pub(super) fn apply(
     object: &Value,
     patch: &Value,
-    schemas: &Schemas,
+    schemas: &Models,
     schema: &Schema,
 ) -> Result<Value, Status> {
     let Value::Object(original) = object else {
@@ -47,33 +48,33 @@ pub(super) fn apply(
     };
     let patch = match patch {
         Value::Object(patch) => patch,
-        // To upstream null is an empty map.
+        // Upstream treats null as an empty map.
         Value::Null => return Ok(object.clone()),
         other => {
             let message = cannot_unmarshal(other, "value of type map[string]interface {}");
             return Err(Status::bad_request(message));
         }
     };
-    let known = Known {
+    let meta = PatchMeta {
         schemas,
         schema: Some(schema),
         merged: &Cell::new(0),
     };
     let mut merged = original.clone();
-    merge_map(known, &mut merged, patch)?;
+    merge_map(meta, &mut merged, patch)?;
     Ok(Value::Object(merged))
 }
 
-/// What is known of the value at hand.
+/// The patch metadata (strategy and merge key) of the current value.
 #[derive(Clone, Copy)]
-struct Known<'a> {
-    schemas: &'a Schemas,
+struct PatchMeta<'a> {
+    schemas: &'a Models,
     schema: Option<&'a Schema>,
-    /// How much of [`MAX_MERGED`] is used.
+    /// Counted against [`MAX_MERGED_BYTES`].
     merged: &'a Cell<usize>,
 }
 
-impl<'a> Known<'a> {
+impl<'a> PatchMeta<'a> {
     fn field(self, name: &str) -> Self {
         let schema = self
             .schema
@@ -86,15 +87,15 @@ impl<'a> Known<'a> {
         Self { schema, ..self }
     }
 
-    /// Counts a list of the object that is merged.
+    /// Charges a live list against the merge limit.
     fn count(self, live: &[Value]) -> Result<(), Status> {
         let merged = self.merged.get() + live.iter().map(size).sum::<usize>();
         self.merged.set(merged);
-        if merged <= MAX_MERGED {
+        if merged <= MAX_MERGED_BYTES {
             return Ok(());
         }
         let message = format!(
-            "Request entity too large: The allowed maximum of bytes in lists that a patch merges is {MAX_MERGED}"
+            "Request entity too large: The allowed maximum of bytes in lists that a patch merges is {MAX_MERGED_BYTES}"
         );
         Err(Status::new(Reason::RequestEntityTooLarge, message))
     }
@@ -107,18 +108,18 @@ impl<'a> Known<'a> {
         self.schema?.patch.merge_key.as_deref()
     }
 
-    /// Whether this field, a map, is replaced as a whole.
+    /// Returns whether a map field is replaced instead of merged.
     fn is_replaced_map(self, field: &str) -> bool {
         let (definition, name) = REPLACED_MAP;
         field == name
             && matches!(
                 self.schema.map(|schema| &schema.shape),
-                Some(Shape::Defined(here)) if self.schemas.named(definition) == Some(*here)
+                Some(Shape::Ref(here)) if self.schemas.by_name(definition) == Some(*here)
             )
     }
 }
 
-/// About how many bytes a value takes in memory.
+/// Returns the approximate in-memory size of a value.
 fn size(value: &Value) -> usize {
     let inner: usize = match value {
         Value::Object(fields) => fields
@@ -132,11 +133,11 @@ fn size(value: &Value) -> usize {
     size_of::<Value>() + inner
 }
 
-fn merge_map(known: Known<'_>, original: &mut Map, patch: &Map) -> Result<(), Status> {
+fn merge_map(meta: PatchMeta<'_>, original: &mut Map, patch: &Map) -> Result<(), Status> {
     match patch.get(PATCH).map(Value::as_str) {
         None | Some(Some("merge")) => {}
         Some(Some("replace")) => {
-            *original = plain_map(patch);
+            *original = strip_map(patch);
             return Ok(());
         }
         Some(Some("delete")) => {
@@ -147,19 +148,19 @@ fn merge_map(known: Known<'_>, original: &mut Map, patch: &Map) -> Result<(), St
     }
     retain_keys(original, patch)?;
     for (name, value) in patch {
-        if let Some(field) = directed(
+        if let Some(field) = directive_field(
             name,
-            SET_ORDER,
+            SET_ELEMENT_ORDER,
             "invalid patch format of setElementOrder list",
         )? {
             let order = as_list(value)?;
-            merge_ordered(known.field(field), original, patch, field, order)?;
+            merge_ordered(meta.field(field), original, patch, field, order)?;
         }
     }
     for (name, value) in patch {
-        if let Some(field) = directed(
+        if let Some(field) = directive_field(
             name,
-            DELETE_FROM_LIST,
+            DELETE_FROM_PRIMITIVE_LIST,
             "invalid patch format of primitive list",
         )? {
             let Value::Array(values) = value else {
@@ -168,18 +169,18 @@ fn merge_map(known: Known<'_>, original: &mut Map, patch: &Map) -> Result<(), St
                 ));
             };
             if let Some(Value::Array(items)) = original.get_mut(field) {
-                known.count(items)?;
+                meta.count(items)?;
                 list::remove_values(items, values);
             }
         } else if !is_directive(name) && !is_ordered(name, value, patch) {
-            merge_field(known, original, name, value)?;
+            merge_field(meta, original, name, value)?;
         }
     }
     Ok(())
 }
 
 fn merge_field(
-    known: Known<'_>,
+    meta: PatchMeta<'_>,
     original: &mut Map,
     name: &str,
     value: &Value,
@@ -188,16 +189,16 @@ fn merge_field(
         (_, Value::Null) => {
             original.remove(name);
         }
-        (Some(Value::Object(live)), Value::Object(fields)) if !known.is_replaced_map(name) => {
-            merge_map(known.field(name), live, fields)?;
+        (Some(Value::Object(live)), Value::Object(fields)) if !meta.is_replaced_map(name) => {
+            merge_map(meta.field(name), live, fields)?;
         }
-        (Some(Value::Array(live)), Value::Array(items)) if known.field(name).is_merged_list() => {
-            known.count(live)?;
-            let (merged, new) = list::merge(known.field(name), live, items)?;
-            let key = known.field(name).merge_key();
-            *live = list::in_order(merged, &new, live, key)?;
+        (Some(Value::Array(live)), Value::Array(items)) if meta.field(name).is_merged_list() => {
+            meta.count(live)?;
+            let (merged, new) = list::merge(meta.field(name), live, items)?;
+            let key = meta.field(name).merge_key();
+            *live = list::normalize_order(merged, &new, live, key)?;
         }
-        _ => match plain(value) {
+        _ => match strip_directives(value) {
             Some(value) => {
                 original.insert(name, value);
             }
@@ -209,9 +210,9 @@ fn merge_field(
     Ok(())
 }
 
-/// Merges a list whose order the patch gives.
+/// Merges a list that has a `$setElementOrder` directive.
 fn merge_ordered(
-    known: Known<'_>,
+    meta: PatchMeta<'_>,
     original: &mut Map,
     patch: &Map,
     field: &str,
@@ -222,27 +223,27 @@ fn merge_ordered(
         Some(live) => Some(as_list(live)?),
     };
     let items = match patch.get(field) {
-        // `merge_field` treats null.
+        // `merge_field` handles null.
         Some(Value::Null) => return Ok(()),
         None => None,
         Some(items) => Some(as_list(items)?),
     };
-    known.count(live.unwrap_or_default())?;
-    let key = known.merge_key();
+    meta.count(live.unwrap_or_default())?;
+    let key = meta.merge_key();
     let empty: &[Value] = &[];
     let merged = match (live, items) {
         (None, None) => return Ok(()),
         (Some(live), None) => live.to_vec(),
         (live, Some(items)) => {
             list::check_order(items, order, key)?;
-            if known.is_merged_list() {
-                list::merge(known, live.unwrap_or(empty), items)?.0
+            if meta.is_merged_list() {
+                list::merge(meta, live.unwrap_or(empty), items)?.0
             } else {
-                items.iter().filter_map(plain_item).collect()
+                items.iter().filter_map(strip_item).collect()
             }
         }
     };
-    let sorted = list::in_order(merged, order, live.unwrap_or(empty), key)?;
+    let sorted = list::normalize_order(merged, order, live.unwrap_or(empty), key)?;
     original.insert(field, Value::Array(sorted));
     Ok(())
 }
@@ -266,8 +267,8 @@ fn retain_keys(original: &mut Map, patch: &Map) -> Result<(), Status> {
     Ok(())
 }
 
-/// The field that a directive of this kind is about; none if it is something else.
-fn directed<'a>(
+/// Returns the field that `name` targets, or `None` if it is not this directive.
+fn directive_field<'a>(
     name: &'a str,
     directive: &str,
     bad_format: &str,
@@ -284,41 +285,41 @@ fn directed<'a>(
 fn is_directive(name: &str) -> bool {
     name == PATCH
         || name == RETAIN_KEYS
-        || name.starts_with(DELETE_FROM_LIST)
-        || name.starts_with(SET_ORDER)
+        || name.starts_with(DELETE_FROM_PRIMITIVE_LIST)
+        || name.starts_with(SET_ELEMENT_ORDER)
 }
 
-/// Whether [`merge_ordered`] has taken care of a field.
+/// Returns whether [`merge_ordered`] has already handled a field.
 fn is_ordered(name: &str, value: &Value, patch: &Map) -> bool {
-    !value.is_null() && patch.contains_key(&format!("{SET_ORDER}/{name}"))
+    !value.is_null() && patch.contains_key(&format!("{SET_ELEMENT_ORDER}/{name}"))
 }
 
-/// A value of a patch, for an object that does not have this field yet: without directives, and without null fields.
-/// `None` if a directive deletes it.
-fn plain(value: &Value) -> Option<Value> {
+/// Strips directives and null fields from a patch value that has no live counterpart. Returns `None` if a directive
+/// deletes it.
+fn strip_directives(value: &Value) -> Option<Value> {
     match value {
         Value::Object(fields) => match fields.get(PATCH).map(Value::as_str) {
             Some(Some("delete")) => None,
-            _ => Some(Value::Object(plain_map(fields))),
+            _ => Some(Value::Object(strip_map(fields))),
         },
-        Value::Array(items) => Some(items.iter().filter_map(plain_item).collect()),
+        Value::Array(items) => Some(items.iter().filter_map(strip_item).collect()),
         other => Some(other.clone()),
     }
 }
 
-fn plain_map(fields: &Map) -> Map {
+fn strip_map(fields: &Map) -> Map {
     fields
         .iter()
         .filter(|(name, value)| !value.is_null() && !is_directive(name))
-        .filter_map(|(name, value)| Some((name.clone(), plain(value)?)))
+        .filter_map(|(name, value)| Some((name.clone(), strip_directives(value)?)))
         .collect()
 }
 
-/// The same for an item of a list. A map with `$patch` is not an item: it says something about other items.
-fn plain_item(item: &Value) -> Option<Value> {
+/// Like [`strip_directives`], for a list item. A map with `$patch` is a directive, not an item.
+fn strip_item(item: &Value) -> Option<Value> {
     match item.get(PATCH) {
         Some(_) => None,
-        None => plain(item),
+        None => strip_directives(item),
     }
 }
 
@@ -333,14 +334,14 @@ fn as_list(value: &Value) -> Result<&[Value], Status> {
 }
 
 fn unknown_directive(patch: &Map) -> Status {
-    let directive = go_text(&patch[PATCH]);
+    let directive = go_string(&patch[PATCH]);
     Status::bad_request(format!(
         "unknown patch type: {directive} in map: {}",
         go_map(patch)
     ))
 }
 
-/// The type of a value as Go names it.
+/// Returns the Go type name of a value.
 fn go_type(value: &Value) -> &'static str {
     match value {
         Value::Null => "%!s(<nil>)",
@@ -353,8 +354,8 @@ fn go_type(value: &Value) -> &'static str {
     }
 }
 
-/// A value as Go prints it, which is how upstream's messages show it.
-pub(super) fn go_text(value: &Value) -> String {
+/// Formats a value like Go's `%v`, as it appears in upstream's error messages.
+pub(super) fn go_string(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_owned(),
         Value::String(text) => text.to_string(),
@@ -365,14 +366,14 @@ pub(super) fn go_text(value: &Value) -> String {
 }
 
 fn go_list(items: &[Value]) -> String {
-    let items: Vec<String> = items.iter().map(go_text).collect();
+    let items: Vec<String> = items.iter().map(go_string).collect();
     format!("[{}]", items.join(" "))
 }
 
 fn go_map(fields: &Map) -> String {
     let fields: Vec<String> = fields
         .iter()
-        .map(|(name, value)| format!("{name}:{}", go_text(value)))
+        .map(|(name, value)| format!("{name}:{}", go_string(value)))
         .collect();
     format!("map[{}]", fields.join(" "))
 }

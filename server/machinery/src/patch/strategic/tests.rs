@@ -1,4 +1,4 @@
-//! Directives one by one, patches that kubectl and controllers send, and differences of random objects.
+//! Tests of each directive, of patches sent by kubectl and controllers, and of diffs between random objects.
 
 use super::*;
 use crate::json::json;
@@ -6,8 +6,8 @@ use crate::json::json;
 /// Applies a patch to an object of a kind.
 #[track_caller]
 fn try_patch(group: &str, kind: &str, object: &Value, patch: &Value) -> Result<Value, Status> {
-    let schemas = Schemas::builtin();
-    let definition = schemas.of_kind(group, "v1", kind).unwrap();
+    let schemas = Models::builtin();
+    let definition = schemas.by_gvk(group, "v1", kind).unwrap();
     apply(object, patch, schemas, schemas.get(definition))
 }
 
@@ -29,7 +29,7 @@ fn pod_spec(object: Value, patch: Value, expected: Value) {
 }
 
 #[track_caller]
-fn refused(spec: Value, patch: Value, code: u16, message: &str) {
+fn rejected(spec: Value, patch: Value, code: u16, message: &str) {
     let status = try_patch(
         "",
         "Pod",
@@ -98,7 +98,7 @@ fn a_directive_replaces_or_deletes_a_map() {
         json!({"securityContext": {"$patch": "delete"}}),
         json!({}),
     );
-    refused(
+    rejected(
         context,
         json!({"securityContext": {"$patch": "mend", "fsGroup": 3}}),
         400,
@@ -193,7 +193,7 @@ fn retain_keys_removes_all_other_fields() {
         json!({"volumes": [{"name": "v", "hostPath": {"path": "/"}}]}),
     );
     for retained in [json!(["name"]), json!("name")] {
-        refused(
+        rejected(
             json!({"volumes": [{"name": "v", "emptyDir": {}}]}),
             json!({"volumes": [{"name": "v", "$retainKeys": retained, "hostPath": {"path": "/"}}]}),
             400,
@@ -203,7 +203,7 @@ fn retain_keys_removes_all_other_fields() {
 }
 
 #[test]
-fn plain_values_can_be_added_to_a_list_and_deleted_from_it() {
+fn primitive_lists_support_add_and_delete() {
     let metadata = |fields: Value| json!({ "metadata": fields });
     let check = |live: Value, patch: Value, expected: Value| {
         patched(
@@ -278,17 +278,17 @@ fn an_element_order_sorts_the_named_items_and_keeps_the_other_items() {
 #[test]
 fn an_element_order_must_match_the_list_in_the_patch() {
     for order in [&["b", "a"][..], &["a"]] {
-        refused(
+        rejected(
             json!({"containers": named(&["a"])}),
             json!({"$setElementOrder/containers": named(order), "containers": named(&["a", "b"])}),
             400,
             &format!(
                 "The order in patch list:\n[map[name:a] map[name:b]]\n doesn't match $setElementOrder list:\n{}\n",
-                go_text(&named(order))
+                go_string(&named(order))
             ),
         );
     }
-    refused(
+    rejected(
         json!({}),
         json!({"$setElementOrder/containers": "a"}),
         400,
@@ -299,25 +299,25 @@ fn an_element_order_must_match_the_list_in_the_patch() {
 #[test]
 fn items_need_their_merge_key() {
     let live = json!({"containers": [{"name": "a"}]});
-    refused(
+    rejected(
         live.clone(),
         json!({"containers": [{"image": "x", "ports": [{"containerPort": 80}], "tty": null}]}),
         400,
         "map: map[image:x ports:[map[containerPort:80]] tty:<nil>] does not contain declared merge key: name",
     );
-    refused(
+    rejected(
         live.clone(),
         json!({"containers": [{"$patch": "delete"}]}),
         400,
         "map: map[$patch:delete] does not contain declared merge key: name",
     );
-    refused(
+    rejected(
         live,
         json!({"containers": ["a"]}),
         400,
         "list element types are not identical: [[map[name:a]] [a]]",
     );
-    refused(
+    rejected(
         json!({"containers": [[]]}),
         json!({"containers": [[]]}),
         422,
@@ -326,7 +326,7 @@ fn items_need_their_merge_key() {
 }
 
 #[test]
-fn a_patch_that_is_not_a_map_is_refused() {
+fn non_object_patch_is_rejected() {
     let object = json!({"spec": {}});
     assert_eq!(
         try_patch("", "Pod", &object, &json!(null)),
@@ -513,7 +513,7 @@ fn service_ports_are_merged_by_port_number_alone() {
 }
 
 #[test]
-fn the_garbage_collector_deletes_owners_by_uid() {
+fn owner_references_are_deleted_by_uid() {
     patched(
         "",
         "Pod",
@@ -543,12 +543,12 @@ fn conditions_of_a_status_merge_by_type() {
     );
 }
 
-/// Differences of random objects of a small schema, made as `kubectl edit` makes them.
-mod difference {
+/// Diffs between random objects of a small schema, computed like `kubectl edit` does.
+mod diff {
     use super::*;
 
-    /// Every kind of field there is: plain, map, object, and lists merged by key, merged by value and replaced.
-    fn schemas() -> Schemas {
+    /// Covers every kind of field: scalar, map, object, and lists that are merged by key, merged by value, or replaced.
+    fn schemas() -> Models {
         let node = json!({ "$ref": "#/components/schemas/Node" });
         let documents = json!({ "Node": { "type": "object", "properties": {
             "name": { "type": "string" },
@@ -571,10 +571,10 @@ mod difference {
             "set": { "type": "array", "items": { "type": "string" }, "x-kubernetes-patch-strategy": "merge" },
             "args": { "type": "array", "items": { "type": "string" } },
         }}});
-        Schemas::read(documents.as_object().unwrap())
+        Models::from_documents(documents.as_object().unwrap())
     }
 
-    /// A linear congruential generator: small, and the same everywhere.
+    /// A small, portable linear congruential generator.
     struct Random(u64);
 
     impl Random {
@@ -590,7 +590,7 @@ mod difference {
             json!(["a", "b", "c", "d", "e"][usize::try_from(self.below(5)).unwrap()])
         }
 
-        /// Different ones in any order.
+        /// Returns distinct strings in random order.
         fn texts(&mut self) -> Vec<Value> {
             let mut texts: Vec<Value> = Vec::new();
             for _ in 0..self.below(5) {
@@ -640,23 +640,23 @@ mod difference {
         }
     }
 
-    fn maps(known: Known<'_>, from: &Value, to: &Value, retains_keys: bool) -> Map {
+    fn diff_maps(meta: PatchMeta<'_>, from: &Value, to: &Value, retains_keys: bool) -> Map {
         let (from, to) = (from.as_object().unwrap(), to.as_object().unwrap());
         let mut patch = Map::new();
         for name in from.keys().filter(|name| !to.contains_key(name)) {
             patch.insert(name.clone(), Value::Null);
         }
         for (name, new) in to {
-            let field = known.field(name);
+            let field = meta.field(name);
             let rules = &field.schema.unwrap().patch;
             match (from.get(name), new) {
                 (Some(old), _) if old == new => {}
                 (Some(old @ Value::Object(_)), Value::Object(_)) => {
-                    let inner = maps(field, old, new, rules.retains_keys);
+                    let inner = diff_maps(field, old, new, rules.retains_keys);
                     patch.insert(name.clone(), Value::Object(inner));
                 }
                 (Some(Value::Array(old)), Value::Array(new)) if rules.is_merged => {
-                    lists(field, name, old, new, &mut patch);
+                    diff_lists(field, name, old, new, &mut patch);
                 }
                 _ => {
                     patch.insert(name.clone(), new.clone());
@@ -669,18 +669,19 @@ mod difference {
         patch
     }
 
-    fn lists(known: Known<'_>, name: &str, old: &[Value], new: &[Value], patch: &mut Map) {
-        let rules = &known.schema.unwrap().patch;
+    fn diff_lists(meta: PatchMeta<'_>, name: &str, old: &[Value], new: &[Value], patch: &mut Map) {
+        let rules = &meta.schema.unwrap().patch;
         let Some(key) = rules.merge_key.as_deref() else {
-            let missing = |of: &[Value], from: &[Value]| -> Vec<Value> {
-                of.iter()
+            let missing = |values: &[Value], from: &[Value]| -> Vec<Value> {
+                values
+                    .iter()
                     .filter(|value| !from.contains(value))
                     .cloned()
                     .collect()
             };
-            patch.insert(format!("{SET_ORDER}/{name}"), json!(new));
+            patch.insert(format!("{SET_ELEMENT_ORDER}/{name}"), json!(new));
             patch.insert(
-                format!("{DELETE_FROM_LIST}/{name}"),
+                format!("{DELETE_FROM_PRIMITIVE_LIST}/{name}"),
                 json!(missing(old, new)),
             );
             patch.insert(name, json!(missing(new, old)));
@@ -695,7 +696,7 @@ mod difference {
                 None => items.push(item.clone()),
                 Some(before) if before == *item => {}
                 Some(before) => {
-                    let mut change = maps(known.items(), &before, item, rules.retains_keys);
+                    let mut change = diff_maps(meta.items(), &before, item, rules.retains_keys);
                     change.insert(key, item[key].clone());
                     items.push(Value::Object(change));
                 }
@@ -705,16 +706,16 @@ mod difference {
             items.push(json!({ key: item[key], PATCH: "delete" }));
         }
         let order: Vec<Value> = new.iter().map(|item| json!({ key: item[key] })).collect();
-        patch.insert(format!("{SET_ORDER}/{name}"), json!(order));
+        patch.insert(format!("{SET_ELEMENT_ORDER}/{name}"), json!(order));
         patch.insert(name, json!(items));
     }
 
     #[test]
     fn a_computed_patch_turns_one_object_into_another_even_if_applied_twice() {
         let schemas = schemas();
-        let schema = schemas.get(schemas.named("Node").unwrap());
+        let schema = schemas.get(schemas.by_name("Node").unwrap());
         let merged = Cell::new(0);
-        let known = Known {
+        let meta = PatchMeta {
             schemas: &schemas,
             schema: Some(schema),
             merged: &merged,
@@ -722,21 +723,21 @@ mod difference {
         for seed in holdfast_testkit::each_seed(500) {
             let mut random = Random(seed);
             let (from, to) = (random.node(3), random.node(3));
-            let patch = Value::Object(maps(known, &from, &to, false));
-            let told = || format!("seed {seed}\nfrom {from}\nto {to}\npatch {patch}");
+            let patch = Value::Object(diff_maps(meta, &from, &to, false));
+            let context = || format!("seed {seed}\nfrom {from}\nto {to}\npatch {patch}");
             let once = apply(&from, &patch, &schemas, schema).unwrap();
-            assert_eq!(once, to, "{}", told());
+            assert_eq!(once, to, "{}", context());
             let twice = apply(&once, &patch, &schemas, schema).unwrap();
-            assert_eq!(twice, to, "{}", told());
+            assert_eq!(twice, to, "{}", context());
         }
     }
 
     #[test]
     fn a_computed_patch_keeps_additions_by_other_clients() {
         let schemas = schemas();
-        let schema = schemas.get(schemas.named("Node").unwrap());
+        let schema = schemas.get(schemas.by_name("Node").unwrap());
         let merged = Cell::new(0);
-        let known = Known {
+        let meta = PatchMeta {
             schemas: &schemas,
             schema: Some(schema),
             merged: &merged,
@@ -744,13 +745,13 @@ mod difference {
         for seed in holdfast_testkit::each_seed(500) {
             let mut random = Random(seed);
             let (from, to) = (random.node(2), random.node(2));
-            let patch = Value::Object(maps(known, &from, &to, false));
-            // Somebody else has added to the object in the meantime.
+            let patch = Value::Object(diff_maps(meta, &from, &to, false));
+            // Another client has added to the object in the meantime.
             let mut live = from.clone();
             live["labels"]["theirs"] = json!("x");
             if let Some(nodes) = live.get_mut("nodes").and_then(Value::as_array_mut) {
-                let place = usize::try_from(random.below(nodes.len() as u64 + 1)).unwrap();
-                nodes.insert(place, json!({ "name": "theirs", "number": 7 }));
+                let position = usize::try_from(random.below(nodes.len() as u64 + 1)).unwrap();
+                nodes.insert(position, json!({ "name": "theirs", "number": 7 }));
             }
             let result = apply(&live, &patch, &schemas, schema).unwrap();
             if to.get("nodes").is_some() && from.get("nodes").is_some() {
@@ -796,7 +797,7 @@ fn the_total_size_of_merged_lists_is_limited() {
         json!({ "name": "a", "env": [{ "name": "b" }] }),
         json!({ "name": "a", "$setElementOrder/env": [] }),
     ] {
-        refused(
+        rejected(
             json!({ "containers": [{ "name": "a", "env": variables }] }),
             json!({ "containers": vec![again; 10_000] }),
             413,

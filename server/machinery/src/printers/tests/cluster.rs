@@ -1,4 +1,4 @@
-//! Rows of nodes, events, and how the cluster is run.
+//! Rows for nodes, events and cluster-level resources.
 
 use super::*;
 
@@ -27,8 +27,8 @@ fn a_table_shows_the_state_and_roles_of_a_node() {
             "<unknown>"
         ])
     );
-    let silent = "status: {conditions: [{type: Ready, status: Unknown}]}";
-    assert_eq!(cells("", "Node", silent)[1], "NotReady");
+    let unreachable = "status: {conditions: [{type: Ready, status: Unknown}]}";
+    assert_eq!(cells("", "Node", unreachable)[1], "NotReady");
     assert_eq!(cells("", "Node", "{}")[1], "Unknown");
     assert_eq!(cells("", "Node", "{}")[2], "<none>");
 }
@@ -378,7 +378,13 @@ fn a_table_of_a_scale_shows_desired_and_available_replicas() {
         "spec": { "replicas": 3 },
         "status": { "replicas": 2 },
     });
-    let table = table_of_scale(&scale, Include::None, true, json!({}), 1_767_323_045 + 60);
+    let table = scale_table(
+        &scale,
+        IncludeObject::None,
+        true,
+        json!({}),
+        1_767_323_045 + 60,
+    );
     let columns = table["columnDefinitions"].as_array().unwrap();
     let names: Vec<_> = columns.iter().map(|column| &column["name"]).collect();
     assert_eq!(names, ["Name", "Desired", "Available", "Age"]);
@@ -391,10 +397,10 @@ fn a_table_shows_the_health_of_a_component() {
         "metadata": { "name": "etcd-0" },
         "conditions": [{ "type": "Healthy", "status": "True", "message": "ok" }],
     });
-    let kind = crate::scheme::kind::Kinds::builtin()
-        .at("", "v1", "componentstatuses")
+    let kind = crate::scheme::api_resource::Scheme::builtin()
+        .find_resource("", "v1", "componentstatuses")
         .unwrap();
-    let table = table_of_one(kind, &component, Include::None, true, json!({}), 0);
+    let table = object_table(kind, &component, IncludeObject::None, true, json!({}), 0);
     assert_eq!(
         table["rows"],
         json!([{ "cells": ["etcd-0", "Healthy", "ok", ""] }])

@@ -1,21 +1,21 @@
-//! Columns that custom kinds bring.
+//! Printer columns of custom resources.
 
 use std::sync::Arc;
 
 use super::*;
-use crate::apiextensions::Custom;
+use crate::apiextensions::CrdInfo;
 
-fn custom(columns: &Value) -> Kind {
+fn custom(columns: &Value) -> ApiResource {
     let mut kind = kind("example.com", "Thing");
-    kind.custom = Some(Arc::new(Custom {
-        columns: custom_columns(columns).unwrap(),
-        ..Custom::default()
+    kind.custom = Some(Arc::new(CrdInfo {
+        printer_columns: columns.clone(),
+        ..CrdInfo::default()
     }));
     kind
 }
 
 #[test]
-fn custom_kinds_define_their_own_columns() {
+fn custom_resources_use_additional_printer_columns() {
     let kind = custom(&json!([
         {"name": "Ready", "type": "string", "jsonPath": ".status.conditions[?(@.type==\"Ready\")].status"},
         {"name": "Size", "type": "integer", "jsonPath": ".spec.size", "description": "How many.", "priority": 1},
@@ -36,7 +36,7 @@ fn custom_kinds_define_their_own_columns() {
         }),
         json!({"metadata": {"name": "b"}, "spec": {"on": "yes", "size": "x"}, "status": {"since": "x"}}),
     ];
-    let table = table(&kind, &objects, Include::None, true, json!({}), NOW);
+    let table = table(&kind, &objects, IncludeObject::None, true, json!({}), NOW);
     assert_eq!(
         table["rows"],
         json!([
@@ -55,10 +55,10 @@ fn custom_kinds_define_their_own_columns() {
 }
 
 #[test]
-fn custom_kinds_without_columns_show_name_and_age() {
+fn custom_resources_without_columns_show_name_and_age() {
     let kind = custom(&Value::Null);
     let objects = [json!({"metadata": {"name": "a", "creationTimestamp": "2026-01-10T11:00:00Z"}})];
-    let table = table(&kind, &objects, Include::None, true, json!({}), NOW);
+    let table = table(&kind, &objects, IncludeObject::None, true, json!({}), NOW);
     assert_eq!(table["rows"], json!([{"cells": ["a", "60m"]}]));
     assert_eq!(table["columnDefinitions"][1]["type"], "date");
     assert!(

@@ -1,8 +1,8 @@
-//! Typical objects, and the cells that kube-apiserver 1.37 makes of them.
+//! Compares the cells of typical objects with those from kube-apiserver 1.37.
 
 mod cluster;
 mod custom;
-mod networks;
+mod networking;
 mod pods;
 mod storage;
 mod workloads;
@@ -10,31 +10,31 @@ mod workloads;
 use super::layout::LAYOUTS;
 use super::*;
 
-/// The time of all tests: 2026-01-10T12:00:00Z.
+/// The current time in all tests: 2026-01-10T12:00:00Z.
 const NOW: i64 = 1_768_046_400;
 
 fn table(
-    kind: &Kind,
+    resource: &ApiResource,
     objects: &[Value],
-    include: Include,
-    has_columns: bool,
+    include: IncludeObject,
+    with_columns: bool,
     metadata: Value,
     now: i64,
 ) -> Value {
-    let list = if ListRows::needs_list(kind) {
+    let list = if TableConvertor::needs_list(resource) {
         objects
     } else {
         &[]
     };
-    let rows = ListRows::new(kind, list, include, now);
+    let rows = TableConvertor::new(resource, list, include, now);
     rows.table(
         objects.iter().map(|object| rows.row(object)).collect(),
-        has_columns,
+        with_columns,
         metadata,
     )
 }
 
-fn kind(group: &str, name: &str) -> Kind {
+fn kind(group: &str, name: &str) -> ApiResource {
     serde_saphyr::from_str(&format!(
         "{{group: {group:?}, kind: {name}, plural: {}s}}",
         name.to_lowercase()
@@ -42,7 +42,7 @@ fn kind(group: &str, name: &str) -> Kind {
     .unwrap()
 }
 
-/// The cells of an object; it gets a name and an age of five minutes.
+/// Returns the cells of an object after giving it a name and an age of five minutes.
 fn cells(group: &str, name: &str, object: &str) -> Value {
     let mut object: Value = serde_saphyr::from_str(object).unwrap();
     let metadata = &mut object["metadata"];
@@ -50,10 +50,10 @@ fn cells(group: &str, name: &str, object: &str) -> Value {
         metadata["name"] = "web".into();
     }
     metadata["creationTimestamp"] = "2026-01-10T11:55:00Z".into();
-    let table = table_of_one(
+    let table = object_table(
         &kind(group, name),
         &object,
-        Include::None,
+        IncludeObject::None,
         true,
         json!({}),
         NOW,
@@ -72,15 +72,15 @@ fn names(group: &str, name: &str) -> Vec<String> {
 
 #[test]
 fn every_column_has_a_description() {
-    // Upstream's documents do not describe these either.
-    let silent = ["Handler", "BinaryVersion", "EmulationVersion"];
-    for layout in &LAYOUTS.of_kinds {
+    // Upstream's OpenAPI documents do not describe these either.
+    let undescribed = ["Handler", "BinaryVersion", "EmulationVersion"];
+    for layout in &LAYOUTS.by_kind {
         for column in &layout.columns {
             let is_described = !column.description.is_empty();
             let name = column.name.as_str();
             assert_eq!(
                 is_described,
-                !silent.contains(&name),
+                !undescribed.contains(&name),
                 "{} {name}",
                 layout.kind
             );
@@ -91,18 +91,18 @@ fn every_column_has_a_description() {
 #[test]
 fn no_kind_has_two_layouts() {
     let mut all: Vec<_> = LAYOUTS
-        .of_kinds
+        .by_kind
         .iter()
         .map(|one| (&one.group, &one.kind))
         .collect();
     all.sort();
     all.dedup();
-    assert_eq!(all.len(), LAYOUTS.of_kinds.len());
+    assert_eq!(all.len(), LAYOUTS.by_kind.len());
 }
 
 #[test]
 fn an_empty_object_also_has_all_cells() {
-    for layout in &LAYOUTS.of_kinds {
+    for layout in &LAYOUTS.by_kind {
         for object in [
             json!({}),
             json!(null),
@@ -110,7 +110,7 @@ fn an_empty_object_also_has_all_cells() {
             json!({"spec": 1, "status": "x"}),
         ] {
             let kind = kind(&layout.group, &layout.kind);
-            let table = table_of_one(&kind, &object, Include::Object, false, json!({}), NOW);
+            let table = object_table(&kind, &object, IncludeObject::Object, false, json!({}), NOW);
             let cells = table["rows"][0]["cells"].as_array().unwrap();
             assert_eq!(cells.len(), layout.columns.len(), "{}", layout.kind);
         }
@@ -125,7 +125,7 @@ fn a_table_has_column_definitions_only_on_request() {
     let with = table(
         &kind,
         &objects,
-        Include::Metadata,
+        IncludeObject::Metadata,
         true,
         metadata.clone(),
         NOW,
@@ -142,7 +142,14 @@ fn a_table_has_column_definitions_only_on_request() {
             .description
             .starts_with("Name must be unique within a namespace.")
     );
-    let without = table(&kind, &objects, Include::Metadata, false, metadata, NOW);
+    let without = table(
+        &kind,
+        &objects,
+        IncludeObject::Metadata,
+        false,
+        metadata,
+        NOW,
+    );
     assert_eq!(
         without,
         json!({
@@ -166,6 +173,9 @@ fn rows_include_the_object_only_on_request() {
         let kind = kind("", "ConfigMap");
         table(&kind, &objects, include, false, json!({}), NOW)["rows"][0].clone()
     };
-    assert_eq!(row(Include::Object)["object"], objects[0]);
-    assert_eq!(row(Include::None), json!({"cells": ["a", 1, "<unknown>"]}));
+    assert_eq!(row(IncludeObject::Object)["object"], objects[0]);
+    assert_eq!(
+        row(IncludeObject::None),
+        json!({"cells": ["a", 1, "<unknown>"]})
+    );
 }

@@ -51,14 +51,21 @@ fn many_readiness_gates_and_sidecars_are_counted() {
                 all(|name| json!({ "name": name, "started": true, "ready": true })),
         },
     });
-    let table = table_of_one(&kind("", "Pod"), &pod, Include::None, false, json!({}), NOW);
+    let table = object_table(
+        &kind("", "Pod"),
+        &pod,
+        IncludeObject::None,
+        false,
+        json!({}),
+        NOW,
+    );
     let cells = &table["rows"][0]["cells"];
     assert_eq!(cells[1], "10000/10000");
     assert_eq!(cells[8], "10000/10000");
 }
 
 #[test]
-fn the_status_of_a_pod_shows_why_it_waits_or_failed() {
+fn pod_status_shows_the_waiting_or_termination_reason() {
     let status = |pod: &str| cells("", "Pod", pod)[2].clone();
     let container = |state: &str| format!("containerStatuses: [{{name: a, state: {state}}}]");
     let with = |state: &str| status(&format!("status: {{phase: Running, {}}}", container(state)));
@@ -114,20 +121,20 @@ fn the_status_of_a_pod_shows_init_containers_first() {
         );
         cells("", "Pod", &pod).as_array().unwrap()[1..4].to_vec()
     };
-    let (done, waits) = ("{terminated: {exitCode: 0}}", "state: {waiting: {}}");
-    assert_eq!(pod("{running: {}}", waits), ["0/2", "Init:0/2", "2"]);
-    assert_eq!(pod(done, waits), ["0/2", "Init:1/2", "3"]);
+    let (done, waiting) = ("{terminated: {exitCode: 0}}", "state: {waiting: {}}");
+    assert_eq!(pod("{running: {}}", waiting), ["0/2", "Init:0/2", "2"]);
+    assert_eq!(pod(done, waiting), ["0/2", "Init:1/2", "3"]);
     assert_eq!(
-        pod("{terminated: {exitCode: 1}}", waits),
+        pod("{terminated: {exitCode: 1}}", waiting),
         ["0/2", "Init:ExitCode:1", "2"]
     );
     assert_eq!(
-        pod("{waiting: {reason: ErrImagePull}}", waits),
+        pod("{waiting: {reason: ErrImagePull}}", waiting),
         ["0/2", "Init:ErrImagePull", "2"]
     );
     // A sidecar counts as ready, and its restarts still count.
-    let goes_on = "started: true, ready: true, state: {running: {}}";
-    assert_eq!(pod(done, goes_on), ["1/2", "PodInitializing", "1"]);
+    let running = "started: true, ready: true, state: {running: {}}";
+    assert_eq!(pod(done, running), ["1/2", "PodInitializing", "1"]);
 }
 
 #[test]
@@ -154,7 +161,14 @@ fn a_pod_with_one_completed_container_is_not_completed() {
 fn rows_of_finished_pods_have_a_completed_condition() {
     let row = |phase: &str| {
         let pod = json!({"status": {"phase": phase}});
-        table_of_one(&kind("", "Pod"), &pod, Include::None, false, json!({}), NOW)["rows"][0]
+        object_table(
+            &kind("", "Pod"),
+            &pod,
+            IncludeObject::None,
+            false,
+            json!({}),
+            NOW,
+        )["rows"][0]
             .clone()
     };
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Rows of kinds that hold data.
+//! Rows for configuration and storage resources.
 
 use super::*;
 
@@ -120,7 +120,7 @@ fn only_lists_mark_the_default_storage_class() {
         class("d", "2026-01-10T11:30:00Z", "false"),
     ];
     let kind = kind("storage.k8s.io", "StorageClass");
-    let list = table(&kind, &objects, Include::None, false, json!({}), NOW);
+    let list = table(&kind, &objects, IncludeObject::None, false, json!({}), NOW);
     let names: Value = list["rows"]
         .as_array()
         .unwrap()
@@ -128,7 +128,14 @@ fn only_lists_mark_the_default_storage_class() {
         .map(|row| row["cells"][0].clone())
         .collect();
     assert_eq!(names, json!(["b", "a (default)", "c", "d"]));
-    let one = table_of_one(&kind, &objects[1], Include::None, false, json!({}), NOW);
+    let one = object_table(
+        &kind,
+        &objects[1],
+        IncludeObject::None,
+        false,
+        json!({}),
+        NOW,
+    );
     assert_eq!(
         one["rows"][0]["cells"],
         json!(["a", "example.com/p", "Delete", "Immediate", false, "60m"])

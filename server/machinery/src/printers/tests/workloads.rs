@@ -1,4 +1,4 @@
-//! Rows of kinds that make pods.
+//! Rows for workload resources.
 
 use super::*;
 

@@ -1,34 +1,36 @@
-//! What the server writes into an object when it is created or changed, but not when it is read: the status, and what
-//! upstream's strategies derive from other fields.
+//! The equivalent of upstream's `PrepareForCreate` and `PrepareForUpdate`: sets the initial status and derived fields.
+//! Unlike defaulting, this is not applied on reads.
 
 use std::collections::HashSet;
 
 use super::table::Table;
-use super::{Walk, defined, object_at, object_in, object_of, objects_at, objects_in, text_at};
+use super::{
+    Defaulter, ensure_object, model_ref, object_at, object_at_mut, objects_at, objects_mut, str_at,
+};
 use crate::json::{Map, Value, json};
 use crate::resource::list;
-use crate::resource::list::View;
+use crate::resource::list::Accounting;
 use crate::resource::quantity::Quantity;
-use crate::scheme::kind::Kind;
+use crate::scheme::api_resource::ApiResource;
 
 type Object = Map;
 
-/// The finalizer that keeps a namespace until it is empty.
+/// The finalizer that blocks the deletion of a namespace until it is empty.
 const NAMESPACE_FINALIZER: &str = "kubernetes";
 
-/// The annotation that counts the changes of a DaemonSet's template, for old clients.
+/// The annotation that holds the generation of a DaemonSet's template, for old clients.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
-/// The most bytes that the value of a label may have.
-const LONGEST_LABEL: usize = 63;
+/// The maximum length of a label value, in bytes.
+const MAX_LABEL_VALUE_LEN: usize = 63;
 
-/// Prepares a new object: writes its status, and what else is only derived once. Call this after [`super::fill`] and
-/// after admission, but before validation.
-pub fn prepare_create(kind: &Kind, object: &mut Value) {
+/// Sets the initial status of a new object and the fields that are derived only once. Call this after
+/// [`super::set_defaults`] and admission, and before validation.
+pub fn prepare_for_create(resource: &ApiResource, object: &mut Value) {
     let Value::Object(fields) = object else {
         return;
     };
-    match (kind.group.as_str(), kind.kind.as_str()) {
+    match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Namespace") => namespace(fields),
         ("", "PersistentVolumeClaim") => claim(fields),
         ("", "Pod") => pod(fields),
@@ -40,41 +42,41 @@ pub fn prepare_create(kind: &Kind, object: &mut Value) {
         }
         _ => {}
     }
-    prepare_status(kind, object);
+    prepare_status(resource, object);
 }
 
-/// Replaces the status that the client sent by the first status of a new object. Some kinds keep the client's status.
-/// Times in the new status are that of `metadata.creationTimestamp`.
-pub fn prepare_status(kind: &Kind, object: &mut Value) {
+/// Replaces the client's status with the initial status, except for resources that keep the client's. Timestamps in the
+/// new status are taken from `metadata.creationTimestamp`.
+pub fn prepare_status(resource: &ApiResource, object: &mut Value) {
     let Value::Object(fields) = object else {
         return;
     };
-    let Some(definition) = kind.schema else {
-        if kind.has_status() {
+    let Some(model) = resource.schema else {
+        if resource.has_status() {
             fields.remove("status");
         }
         return;
     };
-    let Some(status) = Table::builtin().created_status(definition) else {
+    let Some(status) = Table::builtin().initial_status(model) else {
         return;
     };
     let mut status = status.clone();
-    match (kind.group.as_str(), kind.kind.as_str()) {
+    match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Pod") => pod_status(fields, &mut status),
         ("", "PersistentVolume") => {
             status["phase"] = Value::from("Pending");
-            status["lastPhaseTransitionTime"] = created_at(fields);
+            status["lastPhaseTransitionTime"] = creation_timestamp(fields);
         }
         ("apiregistration.k8s.io", "APIService") => api_service_status(fields, &mut status),
         _ => {}
     }
     fields.insert("status", status);
-    // The status gets its own defaults, as it would when it is read.
-    Walk::builtin().visit(&defined(definition), object, 0);
+    // Default the status, as a read would.
+    Defaulter::builtin().visit(&model_ref(model), object, 0);
 }
 
-/// When an object was created. If the object does not say so: null, which is removed later.
-fn created_at(object: &Object) -> Value {
+/// Returns `metadata.creationTimestamp`, or null, which defaulting removes later.
+fn creation_timestamp(object: &Object) -> Value {
     let metadata = object_at(object, "metadata");
     let created = metadata.and_then(|metadata| metadata.get("creationTimestamp"));
     created.cloned().unwrap_or_default()
@@ -94,7 +96,7 @@ fn pod_status(pod: &Object, status: &mut Value) {
     }
 }
 
-/// API versions that this server answers itself are always available.
+/// Marks a local APIService as available.
 fn api_service_status(service: &Object, status: &mut Value) {
     if object_at(service, "spec").is_none_or(|spec| !spec.contains_key("service")) {
         status["conditions"] = json!([{
@@ -102,19 +104,19 @@ fn api_service_status(service: &Object, status: &mut Value) {
             "status": "True",
             "reason": "Local",
             "message": "Local APIServices are always available",
-            "lastTransitionTime": created_at(service),
+            "lastTransitionTime": creation_timestamp(service),
         }]);
     }
 }
 
-/// Prepares a changed object, with the help of the old one. Call this after [`super::fill`].
-pub fn prepare_update(kind: &Kind, new: &mut Value, old: &Value) {
+/// Derives fields of an updated object from the old object. Call this after [`super::set_defaults`].
+pub fn prepare_for_update(resource: &ApiResource, new: &mut Value, old: &Value) {
     let (Value::Object(new), Value::Object(old)) = (new, old) else {
         return;
     };
-    match (kind.group.as_str(), kind.kind.as_str()) {
+    match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Pod") => keep_pod_resources(new, old),
-        ("", "Service") => match_addresses(new, old),
+        ("", "Service") => sync_cluster_ips(new, old),
         ("apps", "DaemonSet") => {
             let template =
                 |object| object_at(object, "spec").and_then(|spec: &Object| spec.get("template"));
@@ -122,20 +124,20 @@ pub fn prepare_update(kind: &Kind, new: &mut Value, old: &Value) {
             let generation = template_generation(old).saturating_add(i64::from(is_changed));
             set_template_generation(new, generation);
         }
-        ("apiextensions.k8s.io", "CustomResourceDefinition") => list_stored_version(new),
+        ("apiextensions.k8s.io", "CustomResourceDefinition") => record_storage_version(new),
         _ => {}
     }
 }
 
-/// A definition lists all versions that objects may be stored in, so also the one that is stored from now on.
-fn list_stored_version(definition: &mut Object) {
-    let stored = object_at(definition, "spec").and_then(|spec| {
+/// Adds the current storage version to `status.storedVersions` of a CRD.
+fn record_storage_version(crd: &mut Object) {
+    let stored = object_at(crd, "spec").and_then(|spec| {
         let mut versions = objects_at(spec, "versions");
         let stored = versions.find(|version| version.get("storage") == Some(&Value::Bool(true)));
         stored?.get("name").cloned()
     });
     let Some(name) = stored else { return };
-    let status = object_of(definition, "status");
+    let status = ensure_object(crd, "status");
     let listed = status.map(|status| status.entry("storedVersions").or_insert_with(|| json!([])));
     if let Some(Value::Array(listed)) = listed
         && !listed.contains(&name)
@@ -144,27 +146,27 @@ fn list_stored_version(definition: &mut Object) {
     }
 }
 
-/// Keeps the resources of the whole pod if a client does not know them and leaves them out.
+/// Preserves pod-level resources when an old client omits them.
 fn keep_pod_resources(new: &mut Object, old: &Object) {
     let resources = object_at(old, "spec").and_then(|spec| spec.get("resources"));
-    if let (Some(resources), Some(spec)) = (resources, object_in(new, "spec")) {
+    if let (Some(resources), Some(spec)) = (resources, object_at_mut(new, "spec")) {
         spec.entry("resources").or_insert_with(|| resources.clone());
     }
 }
 
-/// If a client changes the single address of a service, but not the list, the list follows.
-fn match_addresses(new: &mut Object, old: &Object) {
-    let (Some(new), Some(old)) = (object_in(new, "spec"), object_at(old, "spec")) else {
+/// Updates `clusterIPs` if the client changed only `clusterIP`.
+fn sync_cluster_ips(new: &mut Object, old: &Object) {
+    let (Some(new), Some(old)) = (object_at_mut(new, "spec"), object_at(old, "spec")) else {
         return;
     };
-    let (now, before) = (text_at(new, "clusterIP"), text_at(old, "clusterIP"));
-    if now == before || new.get("clusterIPs") != old.get("clusterIPs") {
+    let (new_ip, old_ip) = (str_at(new, "clusterIP"), str_at(old, "clusterIP"));
+    if new_ip == old_ip || new.get("clusterIPs") != old.get("clusterIPs") {
         return;
     }
-    if now.is_empty() {
+    if new_ip.is_empty() {
         new.remove("clusterIPs");
     } else {
-        let list = json!([now]);
+        let list = json!([new_ip]);
         new.insert("clusterIPs", list);
     }
 }
@@ -172,56 +174,56 @@ fn match_addresses(new: &mut Object, old: &Object) {
 fn template_generation(object: &Object) -> i64 {
     object_at(object, "metadata")
         .and_then(|metadata| object_at(metadata, "annotations"))
-        .and_then(|annotations| text_at(annotations, TEMPLATE_GENERATION).parse().ok())
+        .and_then(|annotations| str_at(annotations, TEMPLATE_GENERATION).parse().ok())
         .unwrap_or(0)
 }
 
 fn set_template_generation(object: &mut Object, generation: i64) {
-    let annotations =
-        object_of(object, "metadata").and_then(|metadata| object_of(metadata, "annotations"));
+    let annotations = ensure_object(object, "metadata")
+        .and_then(|metadata| ensure_object(metadata, "annotations"));
     if let Some(annotations) = annotations {
         annotations.insert(TEMPLATE_GENERATION, Value::from(generation.to_string()));
     }
 }
 
 fn namespace(namespace: &mut Object) {
-    let Some(spec) = object_of(namespace, "spec") else {
+    let Some(spec) = ensure_object(namespace, "spec") else {
         return;
     };
     let finalizers = spec.entry("finalizers").or_insert_with(|| json!([]));
     if let Value::Array(finalizers) = finalizers
-        && !finalizers.iter().any(|one| one == NAMESPACE_FINALIZER)
+        && !finalizers.iter().any(|item| item == NAMESPACE_FINALIZER)
     {
         finalizers.push(Value::from(NAMESPACE_FINALIZER));
     }
 }
 
-/// References to secrets keep only the name.
+/// Strips secret references down to their name.
 fn service_account(account: &mut Object) {
-    for secret in objects_in(account, "secrets") {
+    for secret in objects_mut(account, "secrets") {
         secret.retain(|name, _| name == "name");
     }
 }
 
-/// Writes into new taints when they were added.
+/// Sets `timeAdded` on new taints.
 fn device_taints(object: &mut Object) {
-    let created = created_at(object);
-    let Some(spec) = object_in(object, "spec").filter(|_| !created.is_null()) else {
+    let created = creation_timestamp(object);
+    let Some(spec) = object_at_mut(object, "spec").filter(|_| !created.is_null()) else {
         return;
     };
-    if let Some(taint) = object_in(spec, "taint") {
+    if let Some(taint) = object_at_mut(spec, "taint") {
         taint.entry("timeAdded").or_insert_with(|| created.clone());
     }
-    for device in objects_in(spec, "devices") {
-        for taint in objects_in(device, "taints") {
+    for device in objects_mut(spec, "devices") {
+        for taint in objects_mut(device, "taints") {
             taint.entry("timeAdded").or_insert_with(|| created.clone());
         }
     }
 }
 
-/// The source of a claim is in two fields. The old one is for clients that know no other namespaces.
+/// Keeps `dataSource` and `dataSourceRef` of a PVC in sync. The former cannot refer to other namespaces.
 fn claim(claim: &mut Object) {
-    let Some(spec) = object_in(claim, "spec") else {
+    let Some(spec) = object_at_mut(claim, "spec") else {
         return;
     };
     let (old, new) = ("dataSource", "dataSourceRef");
@@ -229,7 +231,7 @@ fn claim(claim: &mut Object) {
         (Some(source), None) => {
             spec.insert(new, Value::Object(source));
         }
-        (None, Some(mut source)) if text_at(&source, "namespace").is_empty() => {
+        (None, Some(mut source)) if str_at(&source, "namespace").is_empty() => {
             source.remove("namespace");
             spec.insert(old, Value::Object(source));
         }
@@ -242,36 +244,36 @@ fn pod(pod: &mut Object) {
         .and_then(|metadata| object_at(metadata, "labels"))
         .cloned();
     let labels = labels.unwrap_or_default();
-    let Some(spec) = object_in(pod, "spec") else {
+    let Some(spec) = object_at_mut(pod, "spec") else {
         return;
     };
-    for constraint in objects_in(spec, "topologySpreadConstraints") {
-        select_by_label_keys(constraint, &labels);
+    for constraint in objects_mut(spec, "topologySpreadConstraints") {
+        merge_match_label_keys(constraint, &labels);
     }
-    if let Some(affinity) = object_in(spec, "affinity") {
+    if let Some(affinity) = object_at_mut(spec, "affinity") {
         for side in ["podAffinity", "podAntiAffinity"] {
-            let Some(side) = object_in(affinity, side) else {
+            let Some(side) = object_at_mut(affinity, side) else {
                 continue;
             };
-            for term in objects_in(side, "preferredDuringSchedulingIgnoredDuringExecution") {
-                if let Some(term) = object_in(term, "podAffinityTerm") {
-                    select_by_label_keys(term, &labels);
+            for term in objects_mut(side, "preferredDuringSchedulingIgnoredDuringExecution") {
+                if let Some(term) = object_at_mut(term, "podAffinityTerm") {
+                    merge_match_label_keys(term, &labels);
                 }
             }
-            for term in objects_in(side, "requiredDuringSchedulingIgnoredDuringExecution") {
-                select_by_label_keys(term, &labels);
+            for term in objects_mut(side, "requiredDuringSchedulingIgnoredDuringExecution") {
+                merge_match_label_keys(term, &labels);
             }
         }
     }
     pod_resources(pod);
 }
 
-/// Adds the pod's values for the listed label keys to the selector. Values that are too long are left out: validation
-/// refuses the pod anyway, and each copy would take as much memory as the first.
-fn select_by_label_keys(term: &mut Object, labels: &Object) {
+/// Merges `matchLabelKeys` and `mismatchLabelKeys` into the label selector. Oversized label values are skipped:
+/// validation rejects the pod anyway, and copying them would amplify memory use.
+fn merge_match_label_keys(term: &mut Object, labels: &Object) {
     let is_short = |value: &&Value| {
-        let text = value.as_str();
-        text.is_some_and(|text| text.len() <= LONGEST_LABEL)
+        let string = value.as_str();
+        string.is_some_and(|string| string.len() <= MAX_LABEL_VALUE_LEN)
     };
     let mut requirements = Vec::new();
     for (list, operator) in [("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn")] {
@@ -280,10 +282,10 @@ fn select_by_label_keys(term: &mut Object, labels: &Object) {
             .and_then(Value::as_array)
             .into_iter()
             .flatten();
-        let mut known = HashSet::new();
+        let mut seen = HashSet::new();
         for key in keys.filter_map(Value::as_str) {
             if let Some(value) = labels.get(key).filter(is_short)
-                && known.insert(key)
+                && seen.insert(key)
             {
                 requirements.push(json!({ "key": key, "operator": operator, "values": [value] }));
             }
@@ -292,7 +294,7 @@ fn select_by_label_keys(term: &mut Object, labels: &Object) {
     if requirements.is_empty() {
         return;
     }
-    if let Some(selector) = object_in(term, "labelSelector") {
+    if let Some(selector) = object_at_mut(term, "labelSelector") {
         let expressions = selector
             .entry("matchExpressions")
             .or_insert_with(|| json!([]));
@@ -302,50 +304,54 @@ fn select_by_label_keys(term: &mut Object, labels: &Object) {
     }
 }
 
-/// Completes the resources of a whole pod, if it has some. Missing ones follow from its containers, or a request
-/// follows from its limit.
+/// Defaults the pod-level resources, if any are set. Missing entries are derived from the containers; a missing request
+/// falls back to the limit.
 fn pod_resources(pod: &mut Object) {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    let own = |list: &str| list::read(&spec["resources"][list]);
-    let (mut requests, mut limits) = (own("requests"), own("limits"));
+    let pod_level = |list: &str| list::from_value(&spec["resources"][list]);
+    let (mut requests, mut limits) = (pod_level("requests"), pod_level("limits"));
     if requests.is_empty() && limits.is_empty() {
         return;
     }
-    let is_of_whole_pods = |name: &str| list::is_of_whole_pods(name, View::Held);
-    let is_huge = |name: &str| name.starts_with("hugepages-");
+    let is_pod_level_resource =
+        |name: &str| list::is_pod_level_resource(name, Accounting::Allocated);
+    let is_hugepages = |name: &str| name.starts_with("hugepages-");
     let is_limited_everywhere = |name: &str| {
         let lists = ["containers", "initContainers"].into_iter();
         let mut containers = lists.flat_map(|list| list::containers(spec, list));
-        containers.all(|one| Quantity::of(&one["resources"]["limits"][name]).is_ok())
+        containers.all(|item| Quantity::from_value(&item["resources"]["limits"][name]).is_ok())
     };
-    let mut limited = list::of_containers(spec, "limits");
+    let mut limited = list::container_totals(spec, "limits");
     for (name, limit) in &limited {
-        if is_huge(name) && !requests.contains_key(name) {
+        if is_hugepages(name) && !requests.contains_key(name) {
             limits.entry(name.clone()).or_insert_with(|| limit.clone());
         }
     }
-    for (name, request) in list::of_containers(spec, "requests") {
-        if is_of_whole_pods(&name) && !is_huge(&name) {
+    for (name, request) in list::container_totals(spec, "requests") {
+        if is_pod_level_resource(&name) && !is_hugepages(&name) {
             requests.entry(name).or_insert(request);
         }
     }
-    for (name, limit) in limits.iter().filter(|(name, _)| is_of_whole_pods(name)) {
+    for (name, limit) in limits
+        .iter()
+        .filter(|(name, _)| is_pod_level_resource(name))
+    {
         requests
             .entry(name.clone())
             .or_insert_with(|| limit.clone());
     }
-    limited.retain(|name, _| is_of_whole_pods(name) && is_limited_everywhere(name));
+    limited.retain(|name, _| is_pod_level_resource(name) && is_limited_everywhere(name));
     for (name, limit) in limited {
         if let (Some(request), false) = (requests.get(&name), limits.contains_key(&name)) {
-            // A limit below the request would be refused.
+            // Validation would reject a limit below the request.
             limits.insert(name, limit.max(request.clone()));
         }
     }
-    let resources = object_in(pod, "spec").and_then(|spec| object_of(spec, "resources"));
+    let resources = object_at_mut(pod, "spec").and_then(|spec| ensure_object(spec, "resources"));
     if let Some(resources) = resources {
-        for (list, amounts) in [("requests", requests), ("limits", limits)] {
-            if !amounts.is_empty() {
-                resources.insert(list, list::write(&amounts));
+        for (list, quantities) in [("requests", requests), ("limits", limits)] {
+            if !quantities.is_empty() {
+                resources.insert(list, list::to_value(&quantities));
             }
         }
     }

@@ -1,14 +1,14 @@
-//! Names of images, as far as the default of a pull policy needs them.
+//! Parses image references, as far as needed to default the pull policy.
 
-use super::text_at;
+use super::str_at;
 use crate::json::{Map, Value};
 
-/// Sets a pull policy if there is none: `Always` for an image that has the tag `latest`, or neither tag nor digest.
+/// Defaults a pull policy: `Always` if the image has the tag `latest` or neither tag nor digest, else `IfNotPresent`.
 pub(super) fn default_pull_policy(object: &mut Map, image: &str, policy: &str) {
     if object.contains_key(policy) {
         return;
     }
-    let value = if is_latest(text_at(object, image)) {
+    let value = if is_latest(str_at(object, image)) {
         "Always"
     } else {
         "IfNotPresent"
@@ -16,10 +16,10 @@ pub(super) fn default_pull_policy(object: &mut Map, image: &str, policy: &str) {
     object.insert(policy, Value::from(value));
 }
 
-/// The longest valid name.
-const LONGEST_NAME: usize = 255;
+/// The maximum length of a repository name.
+const MAX_NAME_LEN: usize = 255;
 
-/// Whether an image is the latest one of its name. An invalid name is not.
+/// Returns whether a reference resolves to the tag `latest`. An invalid reference does not.
 fn is_latest(image: &str) -> bool {
     let (name, digest) = match image.split_once('@') {
         Some((name, digest)) => (name, Some(digest)),
@@ -29,7 +29,7 @@ fn is_latest(image: &str) -> bool {
         Some((repository, tag)) if !tag.contains('/') => (repository, Some(tag)),
         _ => (name, None),
     };
-    if is_hash(image) || !is_repository(repository) || !digest.is_none_or(is_digest) {
+    if is_image_id(image) || !is_repository(repository) || !digest.is_none_or(is_digest) {
         return false;
     }
     match tag {
@@ -38,16 +38,16 @@ fn is_latest(image: &str) -> bool {
     }
 }
 
-/// Whether a text is the hash of an image, which is not a valid name.
-fn is_hash(text: &str) -> bool {
+/// Returns whether a string is a bare image ID, which is not a valid reference.
+fn is_image_id(input: &str) -> bool {
     let is_digit = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-    text.len() == 64 && text.bytes().all(is_digit)
+    input.len() == 64 && input.bytes().all(is_digit)
 }
 
-/// Whether a name has a path of small letters, with or without a host before it.
+/// Returns whether a name is a lowercase path with an optional registry host.
 fn is_repository(name: &str) -> bool {
     let path = match name.split_once('/') {
-        Some((host, path)) if is_meant_as_host(host) => {
+        Some((host, path)) if looks_like_host(host) => {
             if !is_host(host) {
                 return false;
             }
@@ -55,20 +55,20 @@ fn is_repository(name: &str) -> bool {
         }
         _ => name,
     };
-    name.len() <= LONGEST_NAME && path.split('/').all(is_path_component)
+    name.len() <= MAX_NAME_LEN && path.split('/').all(is_path_component)
 }
 
-/// Whether the first part of a name is meant as a host, and not as a directory.
-fn is_meant_as_host(part: &str) -> bool {
-    let has_capital = part.bytes().any(|byte| byte.is_ascii_uppercase());
-    part == "localhost" || part.contains(['.', ':']) || has_capital
+/// Returns whether the first component of a name denotes a registry host rather than a path component.
+fn looks_like_host(part: &str) -> bool {
+    let has_uppercase = part.bytes().any(|byte| byte.is_ascii_uppercase());
+    part == "localhost" || part.contains(['.', ':']) || has_uppercase
 }
 
-/// Whether text is a host, with or without a port.
-fn is_host(text: &str) -> bool {
-    let (host, port) = match text.rsplit_once(':') {
+/// Returns whether a string is a host with an optional port.
+fn is_host(input: &str) -> bool {
+    let (host, port) = match input.rsplit_once(':') {
         Some((host, port)) if !port.ends_with(']') => (host, port),
-        _ => (text, "0"),
+        _ => (input, "0"),
     };
     let is_port = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
     if let Some(address) = host.strip_prefix('[') {
@@ -79,32 +79,35 @@ fn is_host(text: &str) -> bool {
     is_port && host.split('.').all(is_label)
 }
 
-/// Whether text is letters and digits, with `-` between them.
-fn is_label(text: &str) -> bool {
+/// Returns whether a string is alphanumeric, with optional inner dashes.
+fn is_label(input: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
-    !text.is_empty() && text.bytes().all(is_part) && !text.starts_with('-') && !text.ends_with('-')
+    !input.is_empty()
+        && input.bytes().all(is_part)
+        && !input.starts_with('-')
+        && !input.ends_with('-')
 }
 
-/// Whether text is small letters and digits, with `.`, `_`, `__` or any number of `-` between them.
+/// Returns whether a string is lowercase alphanumeric, separated by `.`, `_`, `__` or any number of `-`.
 fn is_path_component(part: &str) -> bool {
-    let is_word = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let mut separator = String::new();
     for byte in part.bytes() {
-        if !is_word(byte) {
+        if !is_alphanumeric(byte) {
             separator.push(char::from(byte));
             continue;
         }
-        let is_between = matches!(separator.as_str(), "" | "." | "_" | "__")
-            || separator.bytes().all(|one| one == b'-');
-        if !is_between {
+        let is_valid_separator = matches!(separator.as_str(), "" | "." | "_" | "__")
+            || separator.bytes().all(|byte| byte == b'-');
+        if !is_valid_separator {
             return false;
         }
         separator.clear();
     }
-    part.bytes().next().is_some_and(is_word) && separator.is_empty()
+    part.bytes().next().is_some_and(is_alphanumeric) && separator.is_empty()
 }
 
-/// Whether text is an algorithm and at least 32 hexadecimal digits.
+/// Returns whether a string is `algorithm:hash` with at least 32 hex digits.
 fn is_digest(digest: &str) -> bool {
     digest.split_once(':').is_some_and(|(algorithm, hash)| {
         algorithm
@@ -121,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latest_images_are_recognised_by_their_tag() {
+    fn latest_images_are_recognized_by_their_tag() {
         let digest = "sha256:e4720093a3c1381245b53a5a51b417963b3c4472d3f47fc301930a4f3b17666a";
         for image in [
             "nginx",

@@ -1,111 +1,113 @@
-//! The defaults of objects: `data/defaults.yaml`, and a few rules that need more than a row.
+//! Defaulting of built-in resources, driven by `data/defaults.yaml` and a few functions in `rules.rs`.
 //!
-//! Upstream reads an object into a Go struct, fills in defaults, and writes the struct. All three steps change the
-//! object. [`fill`] does the same in one walk along the schema, and at each object in this order:
+//! Upstream decodes an object into a Go struct, defaults it, and encodes it again. All three steps change the object.
+//! [`set_defaults`] has the same effect in a single traversal of the schema. For each nested object it:
 //!
-//! 1. empty optional fields are removed, if Go would not write them (`data/forms.yaml`);
-//! 2. rows of the table set fields that are missing;
-//! 3. code does what rows cannot express (`rules.rs`);
-//! 4. fields that Go always writes are added, such as `resources: {}`.
+//! 1. removes empty optional fields that Go would omit (`omitempty`, see `data/forms.yaml`);
+//! 2. sets missing fields from the table of defaults;
+//! 3. calls a defaulting function for what the table cannot express;
+//! 4. adds the fields that Go always serializes, such as `resources: {}`.
 //!
-//! After that, the fields of the object are visited. So if a default adds an object, that object gets its defaults,
-//! too. Amounts and times are written in their standard form.
+//! The fields of the object are visited afterwards, so an object that a default adds is defaulted too. Quantities and
+//! timestamps are canonicalized.
 
 mod create;
 mod image;
 mod rules;
 mod table;
 
-pub use create::{prepare_create, prepare_status, prepare_update};
+pub use create::{prepare_for_create, prepare_for_update, prepare_status};
+pub(crate) use rules::HPA_METRICS_ANNOTATION;
 use table::Table;
 
-use super::kind::Kind;
-use super::schema::{Format, Schema, Schemas, Shape};
+use super::api_resource::ApiResource;
+use super::schema::{Format, Models, Schema, Shape};
 use crate::json::{Map, Value};
 use crate::meta::time;
 use crate::meta::time::Precision;
 use crate::resource::quantity;
 
-/// The depth below which an object is left as it is. Only schemas of custom kinds nest without end.
-const DEEPEST: usize = 200;
+/// The maximum depth that is defaulted. Only the schemas inside CRDs can nest without bound.
+const MAX_DEPTH: usize = 200;
 
-/// Fills in what is missing, as upstream does on create and on every write. Idempotent.
+/// Applies defaults, as upstream does on every write. Idempotent.
 ///
-/// Existing values stay, except for those that upstream does not keep either: empty optional fields, `stringData`, and
-/// the spelling of amounts and times. Values of wrong types are left alone.
-pub fn fill(kind: &Kind, object: &mut Value) {
-    let schemas = Schemas::builtin();
-    match kind.schema {
-        Some(definition) => Walk::builtin().visit(&defined(definition), object, 0),
-        // Custom kinds have defaults in their own schema ([`crate::apiextensions::fill`]). Only their metadata is like that of all kinds.
+/// Existing values are preserved, except where upstream changes them too: empty optional fields, `stringData`, and the
+/// notation of quantities and timestamps. Values of the wrong type are ignored.
+pub fn set_defaults(resource: &ApiResource, object: &mut Value) {
+    let models = Models::builtin();
+    match resource.schema {
+        Some(model) => Defaulter::builtin().visit(&model_ref(model), object, 0),
+        // Custom resources are defaulted from their own schema. Only their metadata is handled here.
         None => {
-            let metadata = schemas.named("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
+            let metadata = models.by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
             if let (Some(metadata), Some(value)) = (metadata, object.get_mut("metadata")) {
-                Walk::builtin().visit(&defined(metadata), value, 0);
+                Defaulter::builtin().visit(&model_ref(metadata), value, 0);
             }
         }
     }
 }
 
-/// Gives an object the form that Go would write, without any default.
-pub(crate) fn shape(kind: &Kind, object: &mut Value) {
-    if let Some(definition) = kind.schema {
-        let walk = Walk {
-            has_defaults: false,
-            ..Walk::builtin()
+/// Normalizes an object as a round trip through its Go type would, without applying defaults.
+pub(crate) fn normalize(resource: &ApiResource, object: &mut Value) {
+    if let Some(model) = resource.schema {
+        let defaulter = Defaulter {
+            applies_defaults: false,
+            ..Defaulter::builtin()
         };
-        walk.visit(&defined(definition), object, 0);
+        defaulter.visit(&model_ref(model), object, 0);
     }
 }
 
-fn defined(definition: super::schema::Definition) -> Schema {
+fn model_ref(model: super::schema::Model) -> Schema {
     Schema {
-        shape: Shape::Defined(definition),
+        shape: Shape::Ref(model),
         ..Schema::default()
     }
 }
 
-/// What each step of the walk needs.
+/// The context of the traversal.
 #[derive(Clone, Copy)]
-struct Walk {
-    schemas: &'static Schemas,
+struct Defaulter {
+    models: &'static Models,
     table: &'static Table,
-    /// Whether amounts in the maps of the current object keep parts that are smaller than a thousandth.
-    is_unrounded: bool,
-    /// Whether steps 2 and 3 are done.
-    has_defaults: bool,
+    /// Whether quantities in the maps of the current object keep their precision instead of being rounded to
+    /// milli-units.
+    keeps_precision: bool,
+    /// Whether to apply defaults (steps 2 and 3).
+    applies_defaults: bool,
 }
 
-impl Walk {
+impl Defaulter {
     fn builtin() -> Self {
         Self {
-            schemas: Schemas::builtin(),
+            models: Models::builtin(),
             table: Table::builtin(),
-            is_unrounded: false,
-            has_defaults: true,
+            keeps_precision: false,
+            applies_defaults: true,
         }
     }
 
     fn visit(&self, schema: &Schema, value: &mut Value, depth: usize) {
-        if depth > DEEPEST {
+        if depth > MAX_DEPTH {
             return;
         }
         match (&schema.shape, value) {
-            (Shape::Defined(definition), value) => {
-                if Some(*definition) == self.table.micro_time {
-                    time::normalise(value, Precision::Microseconds);
+            (Shape::Ref(model), value) => {
+                if Some(*model) == self.table.micro_time {
+                    time::normalize(value, Precision::Microseconds);
                     return;
                 }
-                let schema = self.schemas.get(*definition);
-                let plan = self.table.plan(*definition);
+                let schema = self.models.get(*model);
+                let plan = self.table.plan(*model);
                 if let (Some(plan), Value::Object(object)) = (plan, &mut *value) {
-                    plan.apply(object, self.has_defaults);
+                    plan.apply(object, self.applies_defaults);
                 }
-                let walk = Self {
-                    is_unrounded: plan.is_some_and(|plan| plan.is_unrounded),
+                let defaulter = Self {
+                    keeps_precision: plan.is_some_and(|plan| plan.keeps_precision),
                     ..*self
                 };
-                walk.visit(schema, value, depth + 1);
+                defaulter.visit(schema, value, depth + 1);
             }
             (Shape::Object(fields), Value::Object(object)) => {
                 for (name, value) in object {
@@ -115,10 +117,10 @@ impl Walk {
                 }
             }
             (Shape::Map(values), Value::Object(entries)) => {
-                let are_amounts = matches!(self.schemas.shape(values), Shape::Quantity);
+                let are_quantities = matches!(self.models.shape(values), Shape::Quantity);
                 for value in entries.values_mut() {
-                    if are_amounts && !self.is_unrounded {
-                        quantity::canonicalise_resource(value);
+                    if are_quantities && !self.keeps_precision {
+                        quantity::canonicalize_resource(value);
                     } else {
                         self.visit(values, value, depth + 1);
                     }
@@ -129,45 +131,45 @@ impl Walk {
                     self.visit(items, value, depth + 1);
                 }
             }
-            (Shape::Quantity, value) => quantity::canonicalise(value),
-            (Shape::Text(Format::DateTime), value) => time::normalise(value, Precision::Seconds),
+            (Shape::Quantity, value) => quantity::canonicalize(value),
+            (Shape::String(Format::DateTime), value) => time::normalize(value, Precision::Seconds),
             _ => {}
         }
     }
 }
 
-/// The object in a field. `None` if the field is missing or has another type.
+/// Returns the object in a field, or `None` if the field is missing or has another type.
 fn object_at<'a>(object: &'a Map, name: &str) -> Option<&'a Map> {
     object.get(name)?.as_object()
 }
 
-/// The same to be changed.
-fn object_in<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
+/// The mutable variant of [`object_at`].
+fn object_at_mut<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     object.get_mut(name)?.as_object_mut()
 }
 
-/// The same, created if it is missing. `None` if the field has another type.
-fn object_of<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
+/// Returns the object in a field, inserting an empty one if it is missing. Returns `None` if it has another type.
+fn ensure_object<'a>(object: &'a mut Map, name: &str) -> Option<&'a mut Map> {
     object
         .entry(name)
         .or_insert_with(|| Value::Object(Map::new()))
         .as_object_mut()
 }
 
-/// The objects in the list of a field.
+/// Returns the objects in a list field.
 fn objects_at<'a>(object: &'a Map, name: &str) -> impl Iterator<Item = &'a Map> {
     let items = object.get(name).and_then(Value::as_array);
     items.into_iter().flatten().filter_map(Value::as_object)
 }
 
-/// The same to be changed. A missing list stays missing, while an index into a mutable tree would put null there.
-pub fn objects_in<'a>(object: &'a mut Map, name: &str) -> impl Iterator<Item = &'a mut Map> {
+/// Returns the objects in a list field, mutably. Unlike mutable indexing, this does not insert null for a missing list.
+pub fn objects_mut<'a>(object: &'a mut Map, name: &str) -> impl Iterator<Item = &'a mut Map> {
     let items = object.get_mut(name).and_then(Value::as_array_mut);
     items.into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
-/// The text in a field; empty if the field is missing or has another type.
-fn text_at<'a>(object: &'a Map, name: &str) -> &'a str {
+/// Returns the string in a field, or `""` if the field is missing or has another type.
+fn str_at<'a>(object: &'a Map, name: &str) -> &'a str {
     object.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 

@@ -1,22 +1,21 @@
-//! Defaults that rows of the table cannot express: values that come from other fields.
+//! Defaulting functions for values that are derived from other fields, which the table cannot express.
 //!
-//! Each rule is for the objects of one definition. It runs after the rows of that object, but before its fields are
-//! visited. So objects in its fields are still as they came in.
+//! Each function applies to the objects of one model. It runs after the table's rows for that object and before the
+//! object's fields are visited, so nested objects are not defaulted yet.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::image::default_pull_policy;
-use super::{object_at, object_in, object_of, objects_in, text_at};
+use super::{ensure_object, object_at, object_at_mut, objects_mut, str_at};
 use crate::json::{Map, Value, json};
-use crate::scheme::conversion;
 
 type Object = Map;
 
-/// Changes an object.
+/// A defaulting function.
 pub(super) type Rule = fn(&mut Object);
 
-/// All rules by the names of definitions.
+/// The defaulting functions by model name.
 pub(super) const RULES: &[(&str, Rule)] = &[
     ("apps.v1.StatefulSetSpec", claim_templates),
     ("autoscaling.v1.HorizontalPodAutoscaler", autoscaler),
@@ -37,11 +36,14 @@ pub(super) const RULES: &[(&str, Rule)] = &[
     ("core.v1.ServicePort", service_port),
     ("core.v1.ServiceSpec", service_spec),
     ("core.v1.Volume", volume),
-    (CUSTOM_KIND, custom_kind),
+    (CRD_MODEL, crd),
 ];
 
-const CUSTOM_KIND: &str =
+const CRD_MODEL: &str =
     "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.CustomResourceDefinition";
+
+/// The annotation in which an `autoscaling/v1` HPA stores the metrics that it has no field for.
+pub(crate) const HPA_METRICS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/metrics";
 
 /// The label that identifies the pods of a Job.
 const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
@@ -53,8 +55,8 @@ fn default(object: &mut Object, name: &str, value: impl FnOnce() -> Value) {
     }
 }
 
-/// Whether a field has no entries or items, or is not there.
-fn has_none(object: &Object, name: &str) -> bool {
+/// Returns whether a field is missing, null, or an empty map or list.
+fn is_missing_or_empty(object: &Object, name: &str) -> bool {
     match object.get(name) {
         None | Some(Value::Null) => true,
         Some(Value::Object(entries)) => entries.is_empty(),
@@ -63,7 +65,7 @@ fn has_none(object: &Object, name: &str) -> bool {
     }
 }
 
-/// Adds the entries of one map to another one that does not have them. The other map is created if necessary.
+/// Copies the entries of the map `from` that the map `to` lacks, creating `to` if necessary.
 fn default_entries(object: &mut Object, from: &str, to: &str) {
     let Some(entries) = object_at(object, from).cloned() else {
         return;
@@ -71,47 +73,58 @@ fn default_entries(object: &mut Object, from: &str, to: &str) {
     if entries.is_empty() {
         return;
     }
-    if let Some(target) = object_of(object, to) {
+    if let Some(target) = ensure_object(object, to) {
         for (name, value) in entries {
             target.entry(name).or_insert(value);
         }
     }
 }
 
-/// Upstream writes the kind and version of claims, as it did before 1.17.
+/// Sets `apiVersion` and `kind` on claim templates, which upstream does for compatibility with versions before 1.17.
 fn claim_templates(spec: &mut Object) {
-    for template in objects_in(spec, "volumeClaimTemplates") {
+    for template in objects_mut(spec, "volumeClaimTemplates") {
         template.insert("apiVersion", Value::from("v1"));
         template.insert("kind", Value::from("PersistentVolumeClaim"));
     }
 }
 
-/// An autoscaler without metrics looks at the CPUs. In the older version, other metrics are in an annotation.
+/// Defaults an `autoscaling/v1` HPA without any metrics, including annotated ones, to 80% CPU utilization.
 fn autoscaler(autoscaler: &mut Object) {
-    if conversion::has_other_metrics(autoscaler) {
+    if has_annotated_metrics(autoscaler) {
         return;
     }
-    if let Some(spec) = object_of(autoscaler, "spec") {
+    if let Some(spec) = ensure_object(autoscaler, "spec") {
         default(spec, "targetCPUUtilizationPercentage", || json!(80));
     }
 }
 
-/// A Job selects its pods by its own uid, unless its selector is made by hand. If it has no labels, it gets those of
-/// its pods.
+fn has_annotated_metrics(autoscaler: &Object) -> bool {
+    let annotation = autoscaler.get("metadata").and_then(|metadata| {
+        metadata
+            .get("annotations")?
+            .get(HPA_METRICS_ANNOTATION)?
+            .as_str()
+    });
+    let metrics: Option<Vec<Value>> = annotation.and_then(|json| serde_json::from_str(json).ok());
+    metrics.is_some_and(|metrics| !metrics.is_empty())
+}
+
+/// Generates the selector of a Job from its UID, unless `manualSelector` is set. A Job without labels inherits those of
+/// its pod template.
 fn job(job: &mut Object) {
-    let of_metadata =
-        |field| object_at(job, "metadata").map_or("", |metadata| text_at(metadata, field));
+    let metadata_field =
+        |field| object_at(job, "metadata").map_or("", |metadata| str_at(metadata, field));
     let (name, uid) = (
-        of_metadata("name").to_owned(),
-        of_metadata("uid").to_owned(),
+        metadata_field("name").to_owned(),
+        metadata_field("uid").to_owned(),
     );
-    let Some(spec) = object_in(job, "spec") else {
+    let Some(spec) = object_at_mut(job, "spec") else {
         return;
     };
     if !uid.is_empty() && spec.get("manualSelector") == Some(&Value::Bool(false)) {
-        let labels = object_of(spec, "template")
-            .and_then(|template| object_of(template, "metadata"))
-            .and_then(|metadata| object_of(metadata, "labels"));
+        let labels = ensure_object(spec, "template")
+            .and_then(|template| ensure_object(template, "metadata"))
+            .and_then(|metadata| ensure_object(metadata, "labels"));
         if let Some(labels) = labels {
             for (label, value) in [
                 ("job-name", &name),
@@ -122,20 +135,20 @@ fn job(job: &mut Object) {
                 default(labels, label, || Value::from(value.as_str()));
             }
         }
-        let selected =
-            object_of(spec, "selector").and_then(|selector| object_of(selector, "matchLabels"));
+        let selected = ensure_object(spec, "selector")
+            .and_then(|selector| ensure_object(selector, "matchLabels"));
         if let Some(selected) = selected {
             default(selected, CONTROLLER_UID, || Value::from(uid));
         }
     }
-    labels_of_template(job);
+    inherit_template_labels(job);
 }
 
-/// An object without labels gets those of its pods, if there are any.
-fn labels_of_template(object: &mut Object) {
+/// Copies the labels of the pod template to an object that has none.
+fn inherit_template_labels(object: &mut Object) {
     let labels = template_labels(object);
-    if let (Some(labels), Some(metadata)) = (labels, object_of(object, "metadata"))
-        && has_none(metadata, "labels")
+    if let (Some(labels), Some(metadata)) = (labels, ensure_object(object, "metadata"))
+        && is_missing_or_empty(metadata, "labels")
     {
         metadata.insert("labels", Value::Object(labels));
     }
@@ -155,10 +168,9 @@ fn image_volume(volume: &mut Object) {
     default_pull_policy(volume, "reference", "pullPolicy");
 }
 
-/// Completes the limits of a container: a missing limit follows from the maximum, and a missing request from the limit,
-/// or else from the minimum.
+/// Defaults a container's LimitRange item: `default` from `max`, and `defaultRequest` from `default` or else `min`.
 fn limit_range_item(item: &mut Object) {
-    if text_at(item, "type") == "Container" {
+    if str_at(item, "type") == "Container" {
         default_entries(item, "max", "default");
         default_entries(item, "default", "defaultRequest");
         default_entries(item, "min", "defaultRequest");
@@ -166,24 +178,24 @@ fn limit_range_item(item: &mut Object) {
 }
 
 fn namespace(namespace: &mut Object) {
-    let Some(metadata) = object_in(namespace, "metadata") else {
+    let Some(metadata) = object_at_mut(namespace, "metadata") else {
         return;
     };
-    let name = text_at(metadata, "name").to_owned();
+    let name = str_at(metadata, "name").to_owned();
     if !name.is_empty()
-        && let Some(labels) = object_of(metadata, "labels")
+        && let Some(labels) = ensure_object(metadata, "labels")
     {
         labels.insert("kubernetes.io/metadata.name", Value::from(name));
     }
 }
 
-/// `podCIDR` and the first of `podCIDRs` are the same. If they differ, `podCIDR` wins.
+/// Keeps `podCIDR` and the first of `podCIDRs` in sync. If they differ, `podCIDR` wins.
 fn node_spec(spec: &mut Object) {
     let first = spec
         .get("podCIDRs")
         .and_then(|ranges| ranges.item(0))
         .cloned();
-    match (text_at(spec, "podCIDR"), first) {
+    match (str_at(spec, "podCIDR"), first) {
         ("", Some(Value::String(first))) if !first.is_empty() => {
             spec.insert("podCIDR", Value::from(first));
         }
@@ -203,45 +215,45 @@ fn node_status(status: &mut Object) {
 }
 
 fn pod(pod: &mut Object) {
-    let Some(spec) = object_in(pod, "spec") else {
+    let Some(spec) = object_at_mut(pod, "spec") else {
         return;
     };
-    // Only in pods: templates keep what was written.
+    // These defaults apply to pods only, not to pod templates.
     let grace = spec
         .get("terminationGracePeriodSeconds")
         .and_then(Value::as_i64);
     if grace.is_some_and(|seconds| seconds < 0) {
         spec.insert("terminationGracePeriodSeconds", Value::from(1));
     }
-    let is_on_host = spec.get("hostNetwork") == Some(&Value::Bool(true));
+    let is_host_network = spec.get("hostNetwork") == Some(&Value::Bool(true));
     for list in ["containers", "initContainers"] {
-        for container in objects_in(spec, list) {
-            if let Some(resources) = object_in(container, "resources") {
+        for container in objects_mut(spec, list) {
+            if let Some(resources) = object_at_mut(container, "resources") {
                 default_entries(resources, "limits", "requests");
             }
-            if is_on_host {
-                objects_in(container, "ports").for_each(host_port);
+            if is_host_network {
+                objects_mut(container, "ports").for_each(host_port);
             }
         }
     }
 }
 
-/// On the host's network a port is the same inside and outside.
+/// Defaults `hostPort` to `containerPort`, for pods on the host network.
 fn host_port(port: &mut Object) {
-    let is_open = port
+    let has_host_port = port
         .get("hostPort")
         .and_then(Value::as_i64)
         .is_some_and(|port| port != 0);
-    if let (false, Some(inside)) = (is_open, port.get("containerPort").cloned()) {
-        port.insert("hostPort", inside);
+    if let (false, Some(container_port)) = (has_host_port, port.get("containerPort").cloned()) {
+        port.insert("hostPort", container_port);
     }
 }
 
-/// The name of the service account is in two fields. The old one is for old clients.
+/// Keeps `serviceAccountName` and the deprecated `serviceAccount` in sync.
 fn pod_spec(spec: &mut Object) {
     let deprecated = "serviceAccount";
-    let name = match text_at(spec, "serviceAccountName") {
-        "" => text_at(spec, deprecated),
+    let name = match str_at(spec, "serviceAccountName") {
+        "" => str_at(spec, deprecated),
         name => name,
     };
     if !name.is_empty() {
@@ -251,12 +263,12 @@ fn pod_spec(spec: &mut Object) {
     }
 }
 
-/// `podIP` and the first of `podIPs` are the same. If they differ, `podIP` wins.
+/// Keeps `podIP` and the first of `podIPs` in sync. If they differ, `podIP` wins.
 fn pod_status(status: &mut Object) {
-    let single = text_at(status, "podIP").to_owned();
+    let single = str_at(status, "podIP").to_owned();
     let first = super::objects_at(status, "podIPs")
         .next()
-        .map(|first| text_at(first, "ip").to_owned());
+        .map(|first| str_at(first, "ip").to_owned());
     match (single.as_str(), first) {
         ("", Some(first)) => {
             status.insert("podIP", Value::from(first));
@@ -270,36 +282,38 @@ fn pod_status(status: &mut Object) {
 }
 
 fn replication_controller(controller: &mut Object) {
-    if let (Some(labels), Some(spec)) = (template_labels(controller), object_in(controller, "spec"))
-        && has_none(spec, "selector")
+    if let (Some(labels), Some(spec)) = (
+        template_labels(controller),
+        object_at_mut(controller, "spec"),
+    ) && is_missing_or_empty(spec, "selector")
     {
         spec.insert("selector", Value::Object(labels));
     }
-    labels_of_template(controller);
+    inherit_template_labels(controller);
 }
 
-/// Moves the text that clients write into `data`, where it replaces older values.
+/// Merges `stringData` into `data`, overwriting existing keys.
 fn secret(secret: &mut Object) {
-    let Some(Value::Object(texts)) = secret.remove("stringData") else {
+    let Some(Value::Object(string_data)) = secret.remove("stringData") else {
         return;
     };
-    if let (false, Some(data)) = (texts.is_empty(), object_of(secret, "data")) {
-        for (name, text) in texts {
-            let bytes = text.as_str().unwrap_or_default();
+    if let (false, Some(data)) = (string_data.is_empty(), ensure_object(secret, "data")) {
+        for (name, value) in string_data {
+            let bytes = value.as_str().unwrap_or_default();
             data.insert(name, Value::from(STANDARD.encode(bytes)));
         }
     }
 }
 
-/// Only services with a load balancer get a mode for its addresses.
+/// Defaults `ipMode`, for services of type `LoadBalancer` only.
 fn service(service: &mut Object) {
-    let is_balanced =
-        object_at(service, "spec").is_some_and(|spec| text_at(spec, "type") == "LoadBalancer");
+    let is_load_balancer =
+        object_at(service, "spec").is_some_and(|spec| str_at(spec, "type") == "LoadBalancer");
     let balancer =
-        object_in(service, "status").and_then(|status| object_in(status, "loadBalancer"));
-    if let (true, Some(balancer)) = (is_balanced, balancer) {
-        for ingress in objects_in(balancer, "ingress") {
-            if !text_at(ingress, "ip").is_empty() {
+        object_at_mut(service, "status").and_then(|status| object_at_mut(status, "loadBalancer"));
+    if let (true, Some(balancer)) = (is_load_balancer, balancer) {
+        for ingress in objects_mut(balancer, "ingress") {
+            if !str_at(ingress, "ip").is_empty() {
                 default(ingress, "ipMode", || Value::from("VIP"));
             }
         }
@@ -314,28 +328,29 @@ fn service_port(port: &mut Object) {
     }
 }
 
-/// Without session affinity, its settings are removed.
+/// Removes `sessionAffinityConfig` if session affinity is disabled.
 fn service_spec(spec: &mut Object) {
-    if text_at(spec, "sessionAffinity") == "None" {
+    if str_at(spec, "sessionAffinity") == "None" {
         spec.remove("sessionAffinityConfig");
     }
 }
 
-/// A volume of no type is an empty directory.
+/// Defaults a volume without a source to `emptyDir`.
 fn volume(volume: &mut Object) {
     if volume.keys().all(|name| name == "name") {
         volume.insert("emptyDir", json!({}));
     }
 }
 
-/// Missing names follow from the kind. If no stored versions are listed, the one that is stored now is.
-fn custom_kind(object: &mut Object) {
-    if let Some(names) = object_in(object, "spec").and_then(|spec| object_in(spec, "names")) {
-        let kind = text_at(names, "kind").to_owned();
-        if text_at(names, "singular").is_empty() && !kind.is_empty() {
+/// Derives the missing names of a CRD from its kind, and defaults `storedVersions` to the storage version.
+fn crd(object: &mut Object) {
+    if let Some(names) = object_at_mut(object, "spec").and_then(|spec| object_at_mut(spec, "names"))
+    {
+        let kind = str_at(names, "kind").to_owned();
+        if str_at(names, "singular").is_empty() && !kind.is_empty() {
             names.insert("singular", Value::from(kind.to_lowercase()));
         }
-        if text_at(names, "listKind").is_empty() && !kind.is_empty() {
+        if str_at(names, "listKind").is_empty() && !kind.is_empty() {
             names.insert("listKind", Value::from(format!("{kind}List")));
         }
     }
@@ -344,8 +359,8 @@ fn custom_kind(object: &mut Object) {
         let stored = versions.find(|version| version.get("storage") == Some(&Value::Bool(true)))?;
         stored.get("name").cloned()
     });
-    if let (Some(stored), Some(status)) = (stored, object_of(object, "status"))
-        && has_none(status, "storedVersions")
+    if let (Some(stored), Some(status)) = (stored, ensure_object(object, "status"))
+        && is_missing_or_empty(status, "storedVersions")
     {
         status.insert("storedVersions", Value::Array(vec![stored]));
     }

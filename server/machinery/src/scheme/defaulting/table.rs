@@ -1,4 +1,4 @@
-//! The tables of defaults and forms, read once and arranged by definition.
+//! The tables of defaults and of `omitempty` rules, parsed once and indexed by model.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::LazyLock;
@@ -7,34 +7,34 @@ use serde::Deserialize;
 
 use super::rules::{self, Rule};
 use crate::json::{Map, Text, Value};
-use crate::scheme::schema::{Definition, Format, Schema, Schemas, Shape};
+use crate::scheme::schema::{Format, Model, Models, Schema, Shape};
 
-/// Rows of defaults.
+/// The table of defaults.
 const DEFAULTS: &str = include_str!("../../../data/defaults.yaml");
 
-/// Which fields Go's types write, and which they do not.
-const FORMS: &str = include_str!("../../../data/forms.yaml");
+/// The `omitempty` rules: which empty fields upstream's Go types serialize, and which they omit.
+const OMITEMPTY_RULES: &str = include_str!("../../../data/forms.yaml");
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct DefaultsFile {
-    defaults: Vec<RowText>,
+    defaults: Vec<RowSpec>,
     unrounded: Vec<String>,
-    created: Vec<CreatedText>,
+    created: Vec<InitialStatusSpec>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RowText {
+struct RowSpec {
     at: Vec<String>,
     #[serde(default)]
-    when: WhenText,
+    when: ConditionSpec,
     set: Map,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct WhenText {
+struct ConditionSpec {
     #[serde(default)]
     is: Map,
     #[serde(default)]
@@ -45,14 +45,14 @@ struct WhenText {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct CreatedText {
+struct InitialStatusSpec {
     at: Vec<String>,
     status: Value,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct FormText {
+struct OmitemptySpec {
     #[serde(default)]
     kept: HashSet<String>,
     #[serde(default)]
@@ -63,44 +63,44 @@ struct FormText {
     zeros: Map,
 }
 
-/// Names of fields, from the outermost on.
+/// The segments of a field path.
 type Path = Vec<Text>;
 
-fn path(text: &str) -> Path {
-    text.split('.').map(Into::into).collect()
+fn path(dotted: &str) -> Path {
+    dotted.split('.').map(Into::into).collect()
 }
 
-/// A field of an object, or of an object in it.
+/// A possibly nested field of an object.
 #[derive(Clone)]
-struct Place {
+struct FieldRef {
     path: Path,
-    /// Whether an empty value counts as missing, as it does in Go without a pointer.
-    is_missing_if_empty: bool,
+    /// Whether the zero value counts as missing, as it does for a non-pointer field in Go.
+    zero_is_missing: bool,
 }
 
-impl Place {
+impl FieldRef {
     fn value<'a>(&self, object: &'a Map) -> Option<&'a Value> {
-        let (last, above) = self.path.split_last()?;
+        let (last, parents) = self.path.split_last()?;
         let mut object = object;
-        for name in above {
+        for name in parents {
             object = super::object_at(object, name)?;
         }
         object
             .get(last)
-            .filter(|value| !(self.is_missing_if_empty && is_empty(value)))
+            .filter(|value| !(self.zero_is_missing && is_empty(value)))
     }
 
-    /// Sets the field if it is missing, unless a value on the way to it is not an object.
+    /// Sets the field if it is missing, unless one of its ancestors is not an object.
     fn set(&self, object: &mut Map, value: &Value) {
-        let Some((last, above)) = self.path.split_last() else {
+        let Some((last, parents)) = self.path.split_last() else {
             return;
         };
         if self.value(object).is_some() {
             return;
         }
         let mut object = object;
-        for name in above {
-            let Some(next) = super::object_of(object, name) else {
+        for name in parents {
+            let Some(next) = super::ensure_object(object, name) else {
                 return;
             };
             object = next;
@@ -109,66 +109,72 @@ impl Place {
     }
 }
 
-/// Fields that are set if a condition holds.
+/// Defaults that apply if a condition holds.
 #[derive(Clone)]
 struct Row {
-    is: Vec<(Place, Vec<Value>)>,
-    has: Vec<Place>,
-    lacks: Vec<Place>,
-    set: Vec<(Place, Value)>,
+    is: Vec<(FieldRef, Vec<Value>)>,
+    has: Vec<FieldRef>,
+    lacks: Vec<FieldRef>,
+    set: Vec<(FieldRef, Value)>,
 }
 
 impl Row {
     fn apply(&self, object: &mut Map) {
-        let is_one_of = |(place, values): &(Place, Vec<Value>)| {
-            place
+        let is_one_of = |(field_ref, values): &(FieldRef, Vec<Value>)| {
+            field_ref
                 .value(object)
                 .is_some_and(|value| values.contains(value))
         };
-        let holds = self.is.iter().all(is_one_of)
-            && self.has.iter().all(|place| place.value(object).is_some())
-            && self.lacks.iter().all(|place| place.value(object).is_none());
-        if holds {
-            for (place, value) in &self.set {
-                place.set(object, value);
+        let matches = self.is.iter().all(is_one_of)
+            && self
+                .has
+                .iter()
+                .all(|field_ref| field_ref.value(object).is_some())
+            && self
+                .lacks
+                .iter()
+                .all(|field_ref| field_ref.value(object).is_none());
+        if matches {
+            for (field_ref, value) in &self.set {
+                field_ref.set(object, value);
             }
         }
     }
 }
 
-/// Whether a value is the zero value of Go's type.
+/// Returns whether a value is the zero value of its Go type.
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Bool(is_set) => !is_set,
         Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
+        Value::String(dotted) => dotted.is_empty(),
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => fields.is_empty(),
     }
 }
 
-/// What is to be done with objects of a definition.
+/// The defaulting steps for the objects of one model.
 #[derive(Default)]
 pub(super) struct Plan {
     /// Fields that are removed if they are empty.
     dropped: HashSet<Box<str>>,
     rows: Vec<Row>,
     rule: Option<Rule>,
-    /// Whether amounts in its maps keep parts that are smaller than a thousandth.
-    pub(super) is_unrounded: bool,
-    /// Fields that are added, each with its value.
+    /// Whether quantities in its maps keep their precision instead of being rounded to milli-units.
+    pub(super) keeps_precision: bool,
+    /// Fields that Go always serializes, with their zero values.
     added: Vec<(Text, Value)>,
 }
 
 impl Plan {
-    /// Carries out the plan, in the order that [`super`] describes. Null counts as missing, as for pointers in Go.
-    pub(super) fn apply(&self, object: &mut Map, has_defaults: bool) {
+    /// Applies the steps in the order documented in [`super`]. Null counts as missing, like a nil pointer in Go.
+    pub(super) fn apply(&self, object: &mut Map, applies_defaults: bool) {
         object.retain(|name, value| {
             let is_dropped = is_empty(value) && self.dropped.contains(name.as_str());
             !is_dropped && !value.is_null()
         });
-        if has_defaults {
+        if applies_defaults {
             for row in &self.rows {
                 row.apply(object);
             }
@@ -184,96 +190,100 @@ impl Plan {
     }
 }
 
-/// All plans.
+/// The plans of all models.
 pub(super) struct Table {
-    /// By the number of the definition.
+    /// Indexed by [`Model::index`].
     plans: Vec<Option<Plan>>,
-    created: HashMap<Definition, Value>,
-    /// The definition of times that are written with their microseconds.
-    pub(super) micro_time: Option<Definition>,
+    created: HashMap<Model, Value>,
+    /// The model of `MicroTime`.
+    pub(super) micro_time: Option<Model>,
 }
 
 impl Table {
-    /// The tables that ship with the binary.
+    /// Returns the table built from the embedded data files.
     ///
     /// # Panics
     ///
-    /// If a table in the binary is damaged.
+    /// Panics if an embedded table is malformed.
     pub(super) fn builtin() -> &'static Self {
         static BUILTIN: LazyLock<Table> = LazyLock::new(|| {
-            let defaults = serde_saphyr::from_str(DEFAULTS)
-                .expect("the table of defaults is part of the binary");
-            let forms =
-                serde_saphyr::from_str(FORMS).expect("the table of forms is part of the binary");
-            Table::of(defaults, &forms, Schemas::builtin())
+            let defaults =
+                serde_saphyr::from_str(DEFAULTS).expect("the embedded defaults.yaml is valid");
+            let omitempty_rules =
+                serde_saphyr::from_str(OMITEMPTY_RULES).expect("the embedded forms.yaml is valid");
+            Table::new(defaults, &omitempty_rules, Models::builtin())
         });
         &BUILTIN
     }
 
-    fn of(file: DefaultsFile, forms: &HashMap<String, FormText>, schemas: &Schemas) -> Self {
-        let forms: HashMap<Definition, &FormText> = forms
+    fn new(
+        file: DefaultsFile,
+        omitempty_rules: &HashMap<String, OmitemptySpec>,
+        models: &Models,
+    ) -> Self {
+        let omitempty_rules: HashMap<Model, &OmitemptySpec> = omitempty_rules
             .iter()
-            .filter_map(|(name, form)| Some((schemas.short(name)?, form)))
+            .filter_map(|(name, omitempty)| Some((models.by_short_name(name)?, omitempty)))
             .collect();
-        let mut plans: HashMap<Definition, Plan> = HashMap::new();
-        for definition in reachable(schemas, forms.keys().copied()) {
-            let plan = form_plan(schemas, definition, forms.get(&definition).copied());
-            plans.insert(definition, plan);
+        let mut plans: HashMap<Model, Plan> = HashMap::new();
+        for model in reachable(models, omitempty_rules.keys().copied()) {
+            let plan = omitempty_plan(models, model, omitempty_rules.get(&model).copied());
+            plans.insert(model, plan);
         }
         for row in file.defaults {
-            for definition in row.at.iter().filter_map(|name| schemas.short(name)) {
-                let row = compile(&row, definition, &forms, schemas);
-                plans.entry(definition).or_default().rows.push(row);
+            for model in row.at.iter().filter_map(|name| models.by_short_name(name)) {
+                let row = compile(&row, model, &omitempty_rules, models);
+                plans.entry(model).or_default().rows.push(row);
             }
         }
-        for definition in file.unrounded.iter().filter_map(|name| schemas.short(name)) {
-            plans.entry(definition).or_default().is_unrounded = true;
+        for model in file
+            .unrounded
+            .iter()
+            .filter_map(|name| models.by_short_name(name))
+        {
+            plans.entry(model).or_default().keeps_precision = true;
         }
         for (name, rule) in rules::RULES {
-            if let Some(definition) = schemas.short(name) {
-                plans.entry(definition).or_default().rule = Some(*rule);
+            if let Some(model) = models.by_short_name(name) {
+                plans.entry(model).or_default().rule = Some(*rule);
             }
         }
         let created = file.created.into_iter().flat_map(|created| {
-            let definitions = created.at.into_iter();
-            definitions
-                .filter_map(move |name| Some((schemas.short(&name)?, created.status.clone())))
+            let names = created.at.into_iter();
+            names.filter_map(move |name| {
+                Some((models.by_short_name(&name)?, created.status.clone()))
+            })
         });
-        let mut numbered = Vec::new();
-        for (definition, plan) in plans {
-            numbered.resize_with(numbered.len().max(definition.number() + 1), || None);
-            numbered[definition.number()] = Some(plan);
+        let mut indexed = Vec::new();
+        for (model, plan) in plans {
+            indexed.resize_with(indexed.len().max(model.index() + 1), || None);
+            indexed[model.index()] = Some(plan);
         }
         Self {
-            plans: numbered,
+            plans: indexed,
             created: created.collect(),
-            micro_time: schemas.short("io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime"),
+            micro_time: models.by_short_name("io.k8s.apimachinery.pkg.apis.meta.v1.MicroTime"),
         }
     }
 
-    /// What is to be done with objects of a definition, if anything.
-    pub(super) fn plan(&self, definition: Definition) -> Option<&Plan> {
-        self.plans.get(definition.number())?.as_ref()
+    /// Returns the plan of a model, if it has one.
+    pub(super) fn plan(&self, model: Model) -> Option<&Plan> {
+        self.plans.get(model.index())?.as_ref()
     }
 
-    /// The status of a new object. `None` if the status stays as the client sent it.
-    pub(super) fn created_status(&self, definition: Definition) -> Option<&Value> {
-        self.created.get(&definition)
+    /// Returns the initial status of a new object, or `None` if the client's status is kept.
+    pub(super) fn initial_status(&self, model: Model) -> Option<&Value> {
+        self.created.get(&model)
     }
 }
 
-/// Some definitions, and all definitions that they refer to.
-fn reachable(schemas: &Schemas, from: impl Iterator<Item = Definition>) -> HashSet<Definition> {
-    let mut found: HashSet<Definition> = from.collect();
-    let mut next: Vec<&Schema> = found
-        .iter()
-        .map(|definition| schemas.get(*definition))
-        .collect();
+/// Returns the given models and all models that they reference, transitively.
+fn reachable(models: &Models, from: impl Iterator<Item = Model>) -> HashSet<Model> {
+    let mut found: HashSet<Model> = from.collect();
+    let mut next: Vec<&Schema> = found.iter().map(|model| models.get(*model)).collect();
     while let Some(schema) = next.pop() {
         match &schema.shape {
-            Shape::Defined(definition) if found.insert(*definition) => {
-                next.push(schemas.get(*definition))
-            }
+            Shape::Ref(model) if found.insert(*model) => next.push(models.get(*model)),
             Shape::List(schema) | Shape::Map(schema) => next.push(schema),
             Shape::Object(fields) => next.extend(fields.fields.values()),
             _ => {}
@@ -282,38 +292,40 @@ fn reachable(schemas: &Schemas, from: impl Iterator<Item = Definition>) -> HashS
     found
 }
 
-/// Whether Go needs a pointer to tell an empty value of this shape from a missing one.
-fn has_empty_value(schemas: &Schemas, shape: &Shape) -> bool {
+/// Returns whether Go needs a pointer to distinguish the zero value of this type from a missing value.
+fn has_zero_value(models: &Models, shape: &Shape) -> bool {
     match shape {
         Shape::Boolean | Shape::Integer { .. } | Shape::Number => true,
-        Shape::Text(format) => *format != Format::DateTime,
+        Shape::String(format) => *format != Format::DateTime,
         Shape::List(_) | Shape::Map(_) => true,
-        Shape::Defined(definition) => {
-            matches!(
-                schemas.get(*definition).shape,
-                Shape::List(_) | Shape::Map(_)
-            )
+        Shape::Ref(model) => {
+            matches!(models.get(*model).shape, Shape::List(_) | Shape::Map(_))
         }
         _ => false,
     }
 }
 
-/// The part of a plan that comes from Go's types.
-fn form_plan(schemas: &Schemas, definition: Definition, form: Option<&FormText>) -> Plan {
-    let Shape::Object(fields) = &schemas.get(definition).shape else {
+/// Builds the steps that imitate the serialization of the Go type.
+fn omitempty_plan(models: &Models, model: Model, omitempty: Option<&OmitemptySpec>) -> Plan {
+    let Shape::Object(fields) = &models.get(model).shape else {
         return Plan::default();
     };
     let is_kept = |name: &str| {
-        form.is_some_and(|form| form.kept.contains(name) || form.zeros.contains_key(name))
+        omitempty.is_some_and(|omitempty| {
+            omitempty.kept.contains(name) || omitempty.zeros.contains_key(name)
+        })
     };
-    let is_dropped = |name: &str| form.is_some_and(|form| form.dropped.contains(name));
+    let is_dropped =
+        |name: &str| omitempty.is_some_and(|omitempty| omitempty.dropped.contains(name));
     let dropped = fields.fields.iter().filter(|(name, field)| {
-        let is_written = is_kept(name)
-            || (fields.required.iter().any(|one| **one == **name) && !is_dropped(name));
-        !is_written && has_empty_value(schemas, &field.shape)
+        let is_serialized = is_kept(name)
+            || (fields.required.iter().any(|required| **required == **name) && !is_dropped(name));
+        !is_serialized && has_zero_value(models, &field.shape)
     });
-    let objects = form.into_iter().flat_map(|form| &form.objects);
-    let zeros = form.into_iter().flat_map(|form| &form.zeros);
+    let objects = omitempty
+        .into_iter()
+        .flat_map(|omitempty| &omitempty.objects);
+    let zeros = omitempty.into_iter().flat_map(|omitempty| &omitempty.zeros);
     let added = objects
         .map(|name| (name.as_str().into(), Value::Object(Map::new())))
         .chain(zeros.map(|(name, value)| (name.as_str().into(), value.clone())));
@@ -325,22 +337,22 @@ fn form_plan(schemas: &Schemas, definition: Definition, form: Option<&FormText>)
 }
 
 fn compile(
-    row: &RowText,
-    definition: Definition,
-    forms: &HashMap<Definition, &FormText>,
-    schemas: &Schemas,
+    row: &RowSpec,
+    model: Model,
+    omitempty_rules: &HashMap<Model, &OmitemptySpec>,
+    models: &Models,
 ) -> Row {
-    let place = |text: &str| {
-        let path = path(text);
-        let (owner, field) = resolve(schemas, definition, &path);
+    let field_ref = |dotted: &str| {
+        let path = path(dotted);
+        let (parent, field) = resolve(models, model, &path);
         let is_kept = path.last().is_some_and(|last| {
-            let form = owner.and_then(|owner| forms.get(&owner));
-            form.is_some_and(|form| form.kept.contains(&**last))
+            let omitempty = parent.and_then(|parent| omitempty_rules.get(&parent));
+            omitempty.is_some_and(|omitempty| omitempty.kept.contains(&**last))
         });
-        Place {
+        FieldRef {
             path,
-            is_missing_if_empty: !is_kept
-                && field.is_some_and(|field| has_empty_value(schemas, &field.shape)),
+            zero_is_missing: !is_kept
+                && field.is_some_and(|field| has_zero_value(models, &field.shape)),
         }
     };
     let values = |value: &Value| value.as_array().cloned().unwrap_or_default();
@@ -349,41 +361,51 @@ fn compile(
             .when
             .is
             .iter()
-            .map(|(text, value)| (place(text), values(value)))
+            .map(|(dotted, value)| (field_ref(dotted), values(value)))
             .collect(),
-        has: row.when.has.iter().map(|text| place(text)).collect(),
-        lacks: row.when.lacks.iter().map(|text| place(text)).collect(),
+        has: row
+            .when
+            .has
+            .iter()
+            .map(|dotted| field_ref(dotted))
+            .collect(),
+        lacks: row
+            .when
+            .lacks
+            .iter()
+            .map(|dotted| field_ref(dotted))
+            .collect(),
         set: row
             .set
             .iter()
-            .map(|(text, value)| (place(text), value.clone()))
+            .map(|(dotted, value)| (field_ref(dotted), value.clone()))
             .collect(),
     }
 }
 
-/// The definition that a path ends in, and the field there.
+/// Returns the model that contains the last segment of a path, and the schema of that field.
 fn resolve<'a>(
-    schemas: &'a Schemas,
-    definition: Definition,
+    models: &'a Models,
+    model: Model,
     path: &[Text],
-) -> (Option<Definition>, Option<&'a Schema>) {
-    let mut owner = Some(definition);
+) -> (Option<Model>, Option<&'a Schema>) {
+    let mut parent = Some(model);
     let mut field = None;
-    let mut schema = schemas.get(definition);
-    for (place, name) in path.iter().enumerate() {
-        field = schemas.field(schema, name);
+    let mut schema = models.get(model);
+    for (index, name) in path.iter().enumerate() {
+        field = models.field(schema, name);
         let Some(found) = field else {
             return (None, None);
         };
-        if place + 1 < path.len() {
-            owner = match found.shape {
-                Shape::Defined(definition) => Some(definition),
+        if index + 1 < path.len() {
+            parent = match found.shape {
+                Shape::Ref(model) => Some(model),
                 _ => None,
             };
         }
         schema = found;
     }
-    (owner, field)
+    (parent, field)
 }
 
 #[cfg(test)]
@@ -395,27 +417,28 @@ mod tests {
     }
 
     #[test]
-    fn every_definition_in_the_tables_exists() {
-        let schemas = Schemas::builtin();
+    fn every_model_in_the_tables_exists() {
+        let models = Models::builtin();
         let file = defaults();
-        let forms: HashMap<String, FormText> = serde_saphyr::from_str(FORMS).unwrap();
+        let omitempty_rules: HashMap<String, OmitemptySpec> =
+            serde_saphyr::from_str(OMITEMPTY_RULES).unwrap();
         let names = file.defaults.iter().flat_map(|row| &row.at);
         let names = names.chain(file.created.iter().flat_map(|row| &row.at));
         let names = names.chain(&file.unrounded);
-        for name in names.chain(forms.keys()) {
-            assert!(schemas.short(name).is_some(), "{name}");
+        for name in names.chain(omitempty_rules.keys()) {
+            assert!(models.by_short_name(name).is_some(), "{name}");
         }
         for (name, _) in rules::RULES {
-            assert!(schemas.short(name).is_some(), "{name}");
+            assert!(models.by_short_name(name).is_some(), "{name}");
         }
     }
 
     #[test]
     fn every_path_in_the_default_rows_is_a_field() {
-        let schemas = Schemas::builtin();
+        let models = Models::builtin();
         for row in defaults().defaults {
             for name in &row.at {
-                let definition = schemas.short(name).unwrap();
+                let model = models.by_short_name(name).unwrap();
                 let conditions = row.when.is.keys().map(|name| name.as_str()).chain(
                     row.when
                         .has
@@ -423,28 +446,29 @@ mod tests {
                         .chain(&row.when.lacks)
                         .map(String::as_str),
                 );
-                for text in row.set.keys().map(|name| name.as_str()).chain(conditions) {
-                    let (_, field) = resolve(schemas, definition, &path(text));
-                    assert!(field.is_some(), "{name} {text}");
+                for dotted in row.set.keys().map(|name| name.as_str()).chain(conditions) {
+                    let (_, field) = resolve(models, model, &path(dotted));
+                    assert!(field.is_some(), "{name} {dotted}");
                 }
             }
         }
     }
 
     #[test]
-    fn every_field_in_the_forms_exists() {
-        let schemas = Schemas::builtin();
-        let forms: HashMap<String, FormText> = serde_saphyr::from_str(FORMS).unwrap();
-        for (name, form) in &forms {
-            let definition = schemas.get(schemas.short(name).unwrap());
-            let fields = form
+    fn every_field_in_the_omitempty_rules_exists() {
+        let models = Models::builtin();
+        let omitempty_rules: HashMap<String, OmitemptySpec> =
+            serde_saphyr::from_str(OMITEMPTY_RULES).unwrap();
+        for (name, omitempty) in &omitempty_rules {
+            let model = models.get(models.by_short_name(name).unwrap());
+            let fields = omitempty
                 .kept
                 .iter()
-                .chain(&form.objects)
+                .chain(&omitempty.objects)
                 .map(String::as_str)
-                .chain(form.zeros.keys().map(|name| name.as_str()));
+                .chain(omitempty.zeros.keys().map(|name| name.as_str()));
             for field in fields {
-                assert!(schemas.field(definition, field).is_some(), "{name} {field}");
+                assert!(models.field(model, field).is_some(), "{name} {field}");
             }
         }
     }

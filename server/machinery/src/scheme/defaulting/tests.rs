@@ -1,4 +1,4 @@
-//! Checks what `fill` and the preparations do, against upstream's results and by rules for all objects.
+//! Tests defaulting and create/update preparation against upstream's results and with property tests.
 
 use std::collections::BTreeMap;
 
@@ -19,32 +19,32 @@ fn cases() -> Vec<Case> {
     serde_saphyr::from_str(include_str!("cases.yaml")).unwrap()
 }
 
-fn kind(group: &str, version: &str, name: &str) -> Kind {
+fn kind(group: &str, version: &str, name: &str) -> ApiResource {
     let row =
         json!({ "group": group, "version": version, "kind": name, "plural": name.to_lowercase() });
-    let mut kind = Kind::deserialize(&row).unwrap();
-    kind.schema = Schemas::builtin().of_kind(group, version, name);
-    kind
+    let mut resource = ApiResource::deserialize(&row).unwrap();
+    resource.schema = Models::builtin().by_gvk(group, version, name);
+    resource
 }
 
-fn kind_of(object: &Value) -> Kind {
+fn resource_of(object: &Value) -> ApiResource {
     let api_version = object["apiVersion"].as_str().unwrap();
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     kind(group, version, object["kind"].as_str().unwrap())
 }
 
-fn filled(mut object: Value) -> Value {
-    fill(&kind_of(&object), &mut object);
+fn defaulted(mut object: Value) -> Value {
+    set_defaults(&resource_of(&object), &mut object);
     object
 }
 
 fn created(object: Value) -> Value {
-    let mut object = filled(object);
-    prepare_create(&kind_of(&object), &mut object);
+    let mut object = defaulted(object);
+    prepare_for_create(&resource_of(&object), &mut object);
     object
 }
 
-/// Collects leaves by their pointers. Empty maps and lists are leaves, too.
+/// Collects the leaves by JSON pointer. Empty maps and lists count as leaves.
 fn leaves(value: &Value, pointer: &str, found: &mut BTreeMap<String, Value>) {
     let below = |name: &str| match pointer {
         "" => name.to_owned(),
@@ -58,8 +58,8 @@ fn leaves(value: &Value, pointer: &str, found: &mut BTreeMap<String, Value>) {
             }
         }
         Value::Array(items) if !items.is_empty() => {
-            for (place, value) in items.iter().enumerate() {
-                leaves(value, &below(&place.to_string()), found);
+            for (index, value) in items.iter().enumerate() {
+                leaves(value, &below(&index.to_string()), found);
             }
         }
         _ => {
@@ -72,33 +72,40 @@ fn changes(before: &Value, after: &Value) -> BTreeMap<String, Value> {
     let (mut old, mut new) = (BTreeMap::new(), BTreeMap::new());
     leaves(before, "", &mut old);
     leaves(after, "", &mut new);
-    let gone = old.keys().filter(|pointer| !new.contains_key(*pointer));
-    let gone: Vec<_> = gone.map(|pointer| (pointer.clone(), Value::Null)).collect();
+    let removed = old.keys().filter(|pointer| !new.contains_key(*pointer));
+    let removed: Vec<_> = removed
+        .map(|pointer| (pointer.clone(), Value::Null))
+        .collect();
     new.retain(|pointer, value| old.get(pointer) != Some(value));
-    new.extend(gone);
+    new.extend(removed);
     new
 }
 
 #[test]
 fn objects_get_the_same_defaults_as_upstream() {
     for case in cases() {
-        let filled = filled(case.given.clone());
-        assert_eq!(changes(&case.given, &filled), case.changes, "{}", case.name);
+        let defaulted = defaulted(case.given.clone());
+        assert_eq!(
+            changes(&case.given, &defaulted),
+            case.changes,
+            "{}",
+            case.name
+        );
     }
 }
 
 #[test]
-fn filling_in_defaults_twice_changes_nothing() {
+fn defaulting_is_idempotent() {
     for case in cases() {
-        let once = filled(case.given);
-        assert_eq!(filled(once.clone()), once, "{}", case.name);
+        let once = defaulted(case.given);
+        assert_eq!(defaulted(once.clone()), once, "{}", case.name);
     }
 }
 
-/// Makes random objects of a schema, some of them odd.
-struct Chance(u64);
+/// Generates random objects for a schema, some of them malformed.
+struct Generator(u64);
 
-impl Chance {
+impl Generator {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self
             .0
@@ -108,8 +115,8 @@ impl Chance {
     }
 
     fn one_of(&mut self, values: &[Value]) -> Value {
-        let place = self.below(values.len() as u64);
-        values[usize::try_from(place).unwrap()].clone()
+        let index = self.below(values.len() as u64);
+        values[usize::try_from(index).unwrap()].clone()
     }
 
     fn value(&mut self, schema: &Schema, depth: usize) -> Value {
@@ -124,15 +131,15 @@ impl Chance {
                 json!({"a": []}),
             ]);
         }
-        match Schemas::builtin().shape(schema) {
+        match Models::builtin().shape(schema) {
             Shape::Any => json!({ "any": 1 }),
             Shape::Boolean => self.one_of(&[json!(true), json!(false)]),
             Shape::Integer { .. } | Shape::Number => self.one_of(&[json!(0), json!(1), json!(-5)]),
-            Shape::Text(Format::DateTime) => {
+            Shape::String(Format::DateTime) => {
                 self.one_of(&[json!("2026-01-01T10:00:00.5+02:00"), json!("soon")])
             }
-            Shape::Text(_) => {
-                let words = [
+            Shape::String(_) => {
+                let strings = [
                     "",
                     "a",
                     "RollingUpdate",
@@ -142,7 +149,7 @@ impl Chance {
                     "ExactCount",
                     "User",
                 ];
-                self.one_of(&words.map(Value::from))
+                self.one_of(&strings.map(Value::from))
             }
             Shape::IntOrString => self.one_of(&[json!(0), json!("25%"), json!("")]),
             Shape::Quantity => {
@@ -168,45 +175,45 @@ impl Chance {
                 }
                 Value::Object(object)
             }
-            Shape::Defined(_) => unreachable!("shapes are resolved"),
+            Shape::Ref(_) => unreachable!("references are resolved"),
         }
     }
 }
 
 #[test]
-fn a_second_pass_of_defaults_changes_no_random_object() {
+fn defaulting_is_idempotent_for_random_objects() {
     let documents = schema::documents();
     let listed = documents
         .values()
         .filter_map(|document| document["x-kubernetes-group-version-kind"].as_array());
-    let mut chance = Chance(37);
+    let mut generator = Generator(37);
     let mut count = 0;
-    for known in listed.flatten() {
-        let text = |name: &str| known[name].as_str().unwrap();
-        let kind = kind(text("group"), text("version"), text("kind"));
+    for gvk in listed.flatten() {
+        let string = |name: &str| gvk[name].as_str().unwrap();
+        let resource = kind(string("group"), string("version"), string("kind"));
         for _ in 0..20 {
-            let mut object = chance.value(&defined(kind.schema.unwrap()), 0);
-            fill(&kind, &mut object);
+            let mut object = generator.value(&model_ref(resource.schema.unwrap()), 0);
+            set_defaults(&resource, &mut object);
             let once = object.clone();
-            fill(&kind, &mut object);
+            set_defaults(&resource, &mut object);
             assert_eq!(
                 changes(&once, &object),
                 BTreeMap::new(),
                 "{} {}",
-                kind.api_version(),
-                kind.kind
+                resource.api_version(),
+                resource.kind
             );
-            prepare_create(&kind, &mut object);
+            prepare_for_create(&resource, &mut object);
             let created = object.clone();
-            fill(&kind, &mut object);
+            set_defaults(&resource, &mut object);
             assert_eq!(
                 changes(&created, &object),
                 BTreeMap::new(),
                 "{} {}",
-                kind.api_version(),
-                kind.kind
+                resource.api_version(),
+                resource.kind
             );
-            prepare_update(&kind, &mut object, &once);
+            prepare_for_update(&resource, &mut object, &once);
             count += 1;
         }
     }
@@ -224,7 +231,7 @@ fn job(labels: Value) -> Value {
 
 #[test]
 fn a_job_selects_its_pods_by_its_uid() {
-    let filled = filled(job(json!({ "app": "pi" })));
+    let defaulted = defaulted(job(json!({ "app": "pi" })));
     let labels = json!({
         "app": "pi",
         "batch.kubernetes.io/controller-uid": "u-1",
@@ -232,10 +239,10 @@ fn a_job_selects_its_pods_by_its_uid() {
         "controller-uid": "u-1",
         "job-name": "pi",
     });
-    assert_eq!(filled["spec"]["template"]["metadata"]["labels"], labels);
-    assert_eq!(filled["metadata"]["labels"], labels);
+    assert_eq!(defaulted["spec"]["template"]["metadata"]["labels"], labels);
+    assert_eq!(defaulted["metadata"]["labels"], labels);
     let selected = json!({ "matchLabels": { "batch.kubernetes.io/controller-uid": "u-1" } });
-    assert_eq!(filled["spec"]["selector"], selected);
+    assert_eq!(defaulted["spec"]["selector"], selected);
 }
 
 #[test]
@@ -243,10 +250,10 @@ fn a_job_keeps_its_own_selector() {
     let mut job = job(json!({ "app": "pi" }));
     job["spec"]["manualSelector"] = json!(true);
     job["spec"]["selector"] = json!({ "matchLabels": { "app": "pi" } });
-    let filled = filled(job.clone());
-    assert_eq!(filled["spec"]["selector"], job["spec"]["selector"]);
+    let defaulted = defaulted(job.clone());
+    assert_eq!(defaulted["spec"]["selector"], job["spec"]["selector"]);
     assert_eq!(
-        filled["spec"]["template"]["metadata"]["labels"],
+        defaulted["spec"]["template"]["metadata"]["labels"],
         json!({ "app": "pi" })
     );
 }
@@ -260,15 +267,15 @@ fn the_template_of_a_cron_job_gets_no_job_defaults() {
         "metadata": { "name": "c", "uid": "u-1" },
         "spec": { "schedule": "* * * * *", "jobTemplate": template },
     });
-    let spec = filled(cron_job)["spec"]["jobTemplate"]["spec"].clone();
+    let spec = defaulted(cron_job)["spec"]["jobTemplate"]["spec"].clone();
     assert_eq!(spec.get("backoffLimit"), None);
     assert_eq!(spec.get("selector"), None);
     assert_eq!(spec["template"]["spec"]["dnsPolicy"], "ClusterFirst");
 }
 
 #[test]
-fn custom_kinds_get_their_names_from_the_kind() {
-    let filled = filled(json!({
+fn crd_names_are_defaulted_from_the_kind() {
+    let defaulted = defaulted(json!({
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
         "metadata": { "name": "widgets.example.com" },
@@ -280,17 +287,20 @@ fn custom_kinds_get_their_names_from_the_kind() {
         },
     }));
     let names = json!({ "kind": "Widget", "plural": "widgets", "singular": "widget", "listKind": "WidgetList" });
-    assert_eq!(filled["spec"]["names"], names);
-    assert_eq!(filled["spec"]["conversion"], json!({ "strategy": "None" }));
-    assert_eq!(filled["spec"]["versions"][0]["storage"], false);
-    assert_eq!(filled["status"]["storedVersions"], json!(["v1"]));
+    assert_eq!(defaulted["spec"]["names"], names);
+    assert_eq!(
+        defaulted["spec"]["conversion"],
+        json!({ "strategy": "None" })
+    );
+    assert_eq!(defaulted["spec"]["versions"][0]["storage"], false);
+    assert_eq!(defaulted["status"]["storedVersions"], json!(["v1"]));
 }
 
 #[test]
-fn only_the_metadata_of_custom_objects_is_cleaned() {
-    let kind = kind("example.com", "v1", "Widget");
+fn only_the_metadata_of_custom_resources_is_normalized() {
+    let resource = kind("example.com", "v1", "Widget");
     let mut object = json!({ "metadata": { "labels": {}, "name": "w" }, "spec": { "size": 0 } });
-    fill(&kind, &mut object);
+    set_defaults(&resource, &mut object);
     assert_eq!(
         object,
         json!({ "metadata": { "name": "w" }, "spec": { "size": 0 } })
@@ -452,18 +462,18 @@ fn a_device_taint_records_when_it_was_added() {
 }
 
 #[test]
-fn amounts_outside_the_core_group_are_not_rounded() {
+fn quantities_outside_the_core_group_are_not_rounded() {
     let overhead = json!({ "podFixed": { "cpu": "3u" } });
     let class = json!({ "apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": {}, "overhead": overhead });
-    assert_eq!(filled(class)["overhead"], overhead);
-    let pod = filled(pod(json!({ "overhead": { "cpu": "3u" } })));
+    assert_eq!(defaulted(class)["overhead"], overhead);
+    let pod = defaulted(pod(json!({ "overhead": { "cpu": "3u" } })));
     assert_eq!(pod["spec"]["overhead"], json!({ "cpu": "1m" }));
 }
 
 #[test]
-fn the_pod_range_of_a_node_is_in_both_fields() {
+fn pod_cidr_and_pod_cidrs_are_synced() {
     let node = |spec| {
-        filled(json!({ "apiVersion": "v1", "kind": "Node", "metadata": {}, "spec": spec }))["spec"]
+        defaulted(json!({ "apiVersion": "v1", "kind": "Node", "metadata": {}, "spec": spec }))["spec"]
             .clone()
     };
     let both = json!({ "podCIDR": "10.0.0.0/24", "podCIDRs": ["10.0.0.0/24"] });
@@ -478,7 +488,7 @@ fn the_pod_range_of_a_node_is_in_both_fields() {
 #[test]
 fn a_namespace_gets_its_finalizer_only_on_creation() {
     let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "n" } });
-    assert_eq!(filled(namespace.clone())["spec"], json!({}));
+    assert_eq!(defaulted(namespace.clone())["spec"], json!({}));
     assert_eq!(
         created(namespace)["spec"],
         json!({ "finalizers": ["kubernetes"] })
@@ -508,16 +518,16 @@ fn a_daemon_set_counts_the_changes_of_its_template() {
         json!({ "apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": { "name": "d" } }),
     );
     assert_eq!(old["metadata"]["annotations"][annotation], "1");
-    let kind = kind_of(&old);
+    let resource = resource_of(&old);
     let mut new = old.clone();
     new["metadata"]
         .as_object_mut()
         .unwrap()
         .remove("annotations");
-    prepare_update(&kind, &mut new, &old);
+    prepare_for_update(&resource, &mut new, &old);
     assert_eq!(new["metadata"]["annotations"][annotation], "1");
     new["spec"]["template"]["spec"]["priority"] = json!(1);
-    prepare_update(&kind, &mut new, &old);
+    prepare_for_update(&resource, &mut new, &old);
     assert_eq!(new["metadata"]["annotations"][annotation], "2");
 }
 
@@ -526,12 +536,12 @@ fn pod_level_resources_survive_updates_by_old_clients() {
     let old = created(pod(json!({ "resources": { "limits": { "cpu": "1" } } })));
     let mut new = old.clone();
     new["spec"].as_object_mut().unwrap().remove("resources");
-    prepare_update(&kind_of(&old), &mut new, &old);
+    prepare_for_update(&resource_of(&old), &mut new, &old);
     assert_eq!(new["spec"]["resources"], old["spec"]["resources"]);
 }
 
 #[test]
-fn a_changed_service_address_also_changes_the_address_list() {
+fn changing_cluster_ip_updates_cluster_ips() {
     let service = |address: &str, list: Value| {
         json!({
             "apiVersion": "v1",
@@ -547,7 +557,7 @@ fn a_changed_service_address_also_changes_the_address_list() {
         ("", json!(["10.0.0.1"]), Value::Null),
     ] {
         let mut new = service(address, list);
-        prepare_update(&kind_of(&old), &mut new, &old);
+        prepare_for_update(&resource_of(&old), &mut new, &old);
         assert_eq!(new["spec"]["clusterIPs"], expected);
     }
 }
@@ -555,14 +565,14 @@ fn a_changed_service_address_also_changes_the_address_list() {
 #[test]
 fn the_requests_of_many_init_containers_are_summed() {
     let sidecar = |number: u32| {
-        let asked = json!({ "cpu": "1", (format!("example.com/{number}")): "1" });
-        json!({ "restartPolicy": "Always", "resources": { "requests": asked } })
+        let requests = json!({ "cpu": "1", (format!("example.com/{number}")): "1" });
+        json!({ "restartPolicy": "Always", "resources": { "requests": requests } })
     };
     let sidecars: Vec<Value> = (0..10_000).map(sidecar).collect();
     let mut pod = pod(json!({
         "initContainers": sidecars,
         "resources": { "requests": { "memory": "1Gi" } },
     }));
-    prepare_create(&kind_of(&pod), &mut pod);
+    prepare_for_create(&resource_of(&pod), &mut pod);
     assert_eq!(pod["spec"]["resources"]["requests"]["cpu"], "10k");
 }

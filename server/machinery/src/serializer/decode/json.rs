@@ -1,100 +1,99 @@
-//! Reads JSON into trees, and checks it against the schema at the same time. Fields that the schema does not have are
-//! skipped, and never built.
+//! Parses JSON and checks it against the schema in a single pass. Unknown fields are skipped without being allocated.
 //!
-//! The parser accepts what Go's parser accepts, and reports errors in the same words.
+//! The parser accepts the same input as Go's and returns the same error messages.
 
 use std::borrow::Cow;
 use std::collections::HashSet;
 
 use smallvec::SmallVec;
 
-use super::DEPTH_LIMIT;
-use super::findings::{Findings, Place};
-use super::leaf::{self, Leaf, Leaves, Read};
+use super::errors::{DecodeErrors, FieldPath};
+use super::scalar::{RawNumber, Scalar, ScalarDecoder};
+use super::{MAX_DEPTH, scalar};
 use crate::json::{Map, Value};
-use crate::scheme::schema::{Definition, Fields, Schema, Schemas, Shape};
+use crate::scheme::schema::{Fields, Model, Models, Schema, Shape};
 
-/// Reads a body. Fails if it is not JSON.
+/// Decodes a body. Fails on a syntax error.
 pub(super) fn read(
     body: &[u8],
-    schemas: &Schemas,
-    definition: Option<Definition>,
-    findings: &mut Findings<'_>,
+    schemas: &Models,
+    definition: Option<Model>,
+    errors: &mut DecodeErrors<'_>,
 ) -> Result<Value, String> {
-    let mut parser = Parser::new(body, schemas, findings);
+    let mut parser = Parser::new(body, schemas, errors);
     let value = match definition {
         Some(definition) => {
             let schema = Schema {
-                shape: Shape::Defined(definition),
+                shape: Shape::Ref(definition),
                 ..Schema::default()
             };
-            // Upstream decodes into an empty object, which `null` leaves as it is.
-            let value = parser.known(&schema, &Place::Root, 0, None)?;
+            // Upstream decodes into an empty object, which `null` leaves unchanged.
+            let value = parser.typed(&schema, &FieldPath::Root, 0, None)?;
             value.unwrap_or_else(|| Value::Object(Map::new()))
         }
-        None => parser.any(&Place::Root, 0, true)?,
+        None => parser.untyped(&FieldPath::Root, 0, true)?,
     };
     parser.end()?;
     Ok(value)
 }
 
-/// Reads JSON that is inside something else, without a schema.
+/// Parses embedded JSON without a schema.
 pub(super) fn read_any(
     text: &[u8],
-    schemas: &Schemas,
+    schemas: &Models,
     depth: usize,
-    findings: &mut Findings<'_>,
+    errors: &mut DecodeErrors<'_>,
 ) -> Result<Value, String> {
-    let mut parser = Parser::new(text, schemas, findings);
-    let value = parser.any(&Place::Root, depth, false)?;
+    let mut parser = Parser::new(text, schemas, errors);
+    let value = parser.untyped(&FieldPath::Root, depth, false)?;
     parser.end()?;
     Ok(value)
 }
 
 struct Parser<'b, 'f, 's, 'g> {
     body: &'b [u8],
-    /// The body if it is UTF-8, else empty. One check of it is quicker than one of each string.
-    valid: &'b str,
+    /// The body if it is valid UTF-8, otherwise empty. Validating it once is faster than validating each string.
+    utf8: &'b str,
     /// The position of the next byte.
-    at: usize,
-    schemas: &'s Schemas,
-    leaves: Leaves,
-    findings: &'f mut Findings<'g>,
+    pos: usize,
+    schemas: &'s Models,
+    scalars: ScalarDecoder,
+    errors: &'f mut DecodeErrors<'g>,
 }
 
-/// Where a value begins.
-enum Start<'b> {
+/// The first token of a value.
+enum Token<'b> {
     Null,
     Object,
     List,
-    Leaf(Leaf<'b>),
+    Scalar(Scalar<'b>),
 }
 
 impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
-    fn new(body: &'b [u8], schemas: &'s Schemas, findings: &'f mut Findings<'g>) -> Self {
+    fn new(body: &'b [u8], schemas: &'s Models, errors: &'f mut DecodeErrors<'g>) -> Self {
         Self {
             body,
-            valid: str::from_utf8(body).unwrap_or_default(),
-            at: 0,
+            utf8: str::from_utf8(body).unwrap_or_default(),
+            pos: 0,
             schemas,
-            leaves: Leaves::new(schemas),
-            findings,
+            scalars: ScalarDecoder::new(schemas),
+            errors,
         }
     }
 
-    /// Reads a value that the schema knows; `None` if it is null. If the same field came before as an object, the new
-    /// value is merged into it, as Go does.
-    fn known(
+    /// Parses a value that has a schema, returning `None` for null. As in Go, an object is merged into an earlier
+    /// occurrence of the same field.
+    fn typed(
         &mut self,
         schema: &Schema,
-        place: &Place<'_>,
+        path: &FieldPath<'_>,
         depth: usize,
         before: Option<Value>,
     ) -> Result<Option<Value>, String> {
-        let (shape, definition) = leaf::resolve(self.schemas, schema);
+        let (shape, definition) = scalar::resolve(self.schemas, schema);
         if matches!(shape, Shape::Any) {
-            self.space();
-            let value = self.any(place, depth, false)?;
+            self.skip_whitespace();
+            let value = self.untyped(path, depth, false)?;
             return Ok((!value.is_null()).then_some(value));
         }
         let before = match before {
@@ -102,28 +101,28 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
             _ => Map::new(),
         };
         let value = match (self.start(depth)?, shape) {
-            (Start::Null, _) => return Ok(None),
-            (Start::Object, Shape::Object(fields)) => {
-                self.object(fields, definition, place, depth + 1, before)?
+            (Token::Null, _) => return Ok(None),
+            (Token::Object, Shape::Object(fields)) => {
+                self.object(fields, definition, path, depth + 1, before)?
             }
-            (Start::Object, Shape::Map(values)) => self.map(values, place, depth + 1, before)?,
-            (Start::List, Shape::List(items)) => self.list(items, place, depth + 1)?,
-            (Start::Leaf(leaf), _) => {
+            (Token::Object, Shape::Map(values)) => self.map(values, path, depth + 1, before)?,
+            (Token::List, Shape::List(items)) => self.list(items, path, depth + 1)?,
+            (Token::Scalar(scalar), _) => {
                 let resolved = (shape, definition);
-                self.leaves
-                    .hold(leaf, schema, resolved, place, self.findings)
+                self.scalars
+                    .coerce(scalar, schema, resolved, path, self.errors)
             }
-            (Start::Object, _) => {
+            (Token::Object, _) => {
                 self.skip_members(depth + 1)?;
                 let resolved = (shape, definition);
-                self.leaves
-                    .hold(Leaf::Object, schema, resolved, place, self.findings)
+                self.scalars
+                    .coerce(Scalar::Object, schema, resolved, path, self.errors)
             }
-            (Start::List, _) => {
+            (Token::List, _) => {
                 self.skip_items(depth + 1)?;
                 let resolved = (shape, definition);
-                self.leaves
-                    .hold(Leaf::List, schema, resolved, place, self.findings)
+                self.scalars
+                    .coerce(Scalar::List, schema, resolved, path, self.errors)
             }
         };
         Ok(Some(value))
@@ -132,27 +131,27 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
     fn object(
         &mut self,
         fields: &Fields,
-        definition: Option<Definition>,
-        place: &Place<'_>,
+        definition: Option<Model>,
+        path: &FieldPath<'_>,
         depth: usize,
         mut object: Map,
     ) -> Result<Value, String> {
-        // The names in this object so far. Names that an earlier object had are no duplicates.
+        // The field names seen in this object. Names from an earlier occurrence of the object are not duplicates.
         let mut names: SmallVec<[&str; 16]> = SmallVec::new();
         let mut is_first = true;
         while let Some(key) = self.key(&mut is_first)? {
             let Some((name, schema)) = fields.fields.get_key_value(key.as_ref()) else {
-                self.findings.unknown(place, &key);
+                self.errors.unknown(path, &key);
                 self.skip(depth)?;
                 continue;
             };
             match names.contains(&name) {
-                true => self.findings.duplicate(place, name),
+                true => self.errors.duplicate(path, name),
                 false => names.push(name),
             }
             let before = object.remove(name);
-            let inner = Place::Field(place, name, definition);
-            if let Some(value) = self.known(schema, &inner, depth, before)? {
+            let inner = FieldPath::Field(path, name, definition);
+            if let Some(value) = self.typed(schema, &inner, depth, before)? {
                 object.insert(name, value);
             }
         }
@@ -162,67 +161,78 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
     fn map(
         &mut self,
         values: &Schema,
-        place: &Place<'_>,
+        path: &FieldPath<'_>,
         depth: usize,
         mut map: Map,
     ) -> Result<Value, String> {
-        // Keys that an earlier map had are no duplicates. Mostly there is no earlier map, and no set is needed.
+        // Keys from an earlier occurrence of the map are not duplicates. Usually there is none, and the set is unused.
         let has_earlier = !map.is_empty();
         let mut names: HashSet<String> = HashSet::new();
         let mut is_first = true;
         while let Some(key) = self.key(&mut is_first)? {
-            let is_there = match has_earlier {
+            let is_duplicate = match has_earlier {
                 true => !names.insert(key.clone().into_owned()),
                 false => map.contains_key(key.as_ref()),
             };
-            if is_there {
-                self.findings.duplicate(place, &key);
+            if is_duplicate {
+                self.errors.duplicate(path, &key);
             }
-            let value = self.known(values, &Place::Key(place, &key), depth, None)?;
-            let value = value.unwrap_or_else(|| leaf::zero(self.schemas.shape(values)));
+            let value = self.typed(values, &FieldPath::Key(path, &key), depth, None)?;
+            let value = value.unwrap_or_else(|| scalar::zero(self.schemas.shape(values)));
             map.insert(key, value);
         }
         Ok(Value::Object(map))
     }
 
-    fn list(&mut self, items: &Schema, place: &Place<'_>, depth: usize) -> Result<Value, String> {
+    fn list(
+        &mut self,
+        items: &Schema,
+        path: &FieldPath<'_>,
+        depth: usize,
+    ) -> Result<Value, String> {
         let mut list = Vec::new();
         while self.item(list.is_empty())? {
-            let value = self.known(items, &Place::Index(place, list.len()), depth, None)?;
-            list.push(value.unwrap_or_else(|| leaf::zero(self.schemas.shape(items))));
+            let value = self.typed(items, &FieldPath::Index(path, list.len()), depth, None)?;
+            list.push(value.unwrap_or_else(|| scalar::zero(self.schemas.shape(items))));
         }
         Ok(Value::Array(list))
     }
 
-    /// Reads a value without a schema. `minds` says whether duplicate keys are faults.
-    fn any(&mut self, place: &Place<'_>, depth: usize, minds: bool) -> Result<Value, String> {
+    /// Parses a value without a schema. If `report_duplicates`, duplicate keys are strict decoding errors.
+    fn untyped(
+        &mut self,
+        path: &FieldPath<'_>,
+        depth: usize,
+        report_duplicates: bool,
+    ) -> Result<Value, String> {
         match self.start(depth)? {
-            Start::Null => Ok(Value::Null),
-            Start::Object => {
+            Token::Null => Ok(Value::Null),
+            Token::Object => {
                 let mut map = Map::new();
                 let mut is_first = true;
                 while let Some(key) = self.key(&mut is_first)? {
-                    if minds && map.contains_key(key.as_ref()) {
-                        self.findings.duplicate(place, &key);
+                    if report_duplicates && map.contains_key(key.as_ref()) {
+                        self.errors.duplicate(path, &key);
                     }
-                    let value = self.any(&Place::Key(place, &key), depth + 1, minds)?;
+                    let value =
+                        self.untyped(&FieldPath::Key(path, &key), depth + 1, report_duplicates)?;
                     map.insert(key, value);
                 }
                 Ok(Value::Object(map))
             }
-            Start::List => {
+            Token::List => {
                 let mut list = Vec::new();
                 while self.item(list.is_empty())? {
-                    let inner = Place::Index(place, list.len());
-                    list.push(self.any(&inner, depth + 1, minds)?);
+                    let inner = FieldPath::Index(path, list.len());
+                    list.push(self.untyped(&inner, depth + 1, report_duplicates)?);
                 }
                 Ok(Value::Array(list))
             }
-            Start::Leaf(Leaf::Number(Read::Digits(digits))) => {
-                match Read::Digits(digits).number() {
+            Token::Scalar(Scalar::Number(RawNumber::Digits(digits))) => {
+                match RawNumber::Digits(digits).number() {
                     Some(number) => Ok(Value::Number(number)),
                     None => {
-                        self.findings.refuse(|| {
+                        self.errors.fail(|| {
                             format!(
                                 "json: cannot unmarshal number {digits} into Go value of type float64"
                             )
@@ -231,18 +241,18 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
                     }
                 }
             }
-            Start::Leaf(Leaf::Text(text)) => Ok(text.into()),
-            Start::Leaf(Leaf::Bool(value)) => Ok(Value::Bool(value)),
-            Start::Leaf(_) => Ok(Value::Null),
+            Token::Scalar(Scalar::Text(text)) => Ok(text.into()),
+            Token::Scalar(Scalar::Bool(value)) => Ok(Value::Bool(value)),
+            Token::Scalar(_) => Ok(Value::Null),
         }
     }
 
     /// Skips a value.
     fn skip(&mut self, depth: usize) -> Result<(), String> {
         match self.start(depth)? {
-            Start::Object => self.skip_members(depth + 1),
-            Start::List => self.skip_items(depth + 1),
-            Start::Null | Start::Leaf(_) => Ok(()),
+            Token::Object => self.skip_members(depth + 1),
+            Token::List => self.skip_items(depth + 1),
+            Token::Null | Token::Scalar(_) => Ok(()),
         }
     }
 
@@ -263,186 +273,190 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
         Ok(())
     }
 
-    /// The beginning of a value; the whole of it, if it holds no others.
-    fn start(&mut self, depth: usize) -> Result<Start<'b>, String> {
-        self.space();
+    /// Consumes the first token of a value, which for a scalar is the whole value.
+    fn start(&mut self, depth: usize) -> Result<Token<'b>, String> {
+        self.skip_whitespace();
         let start = match self.peek() {
-            Some(b'{' | b'[') if depth >= DEPTH_LIMIT => {
-                return Err(self.wrong("exceeded max depth"));
+            Some(b'{' | b'[') if depth >= MAX_DEPTH => {
+                return Err(self.syntax_error("exceeded max depth"));
             }
-            Some(b'{') => Start::Object,
-            Some(b'[') => Start::List,
-            Some(b'"') => return Ok(Start::Leaf(Leaf::Text(self.text()?))),
+            Some(b'{') => Token::Object,
+            Some(b'[') => Token::List,
+            Some(b'"') => return Ok(Token::Scalar(Scalar::Text(self.text()?))),
             Some(b'-' | b'0'..=b'9') => {
-                return Ok(Start::Leaf(Leaf::Number(Read::Digits(self.number()?))));
+                return Ok(Token::Scalar(Scalar::Number(RawNumber::Digits(
+                    self.number()?,
+                ))));
             }
             Some(b't') => {
-                self.word("true")?;
-                return Ok(Start::Leaf(Leaf::Bool(true)));
+                self.literal("true")?;
+                return Ok(Token::Scalar(Scalar::Bool(true)));
             }
             Some(b'f') => {
-                self.word("false")?;
-                return Ok(Start::Leaf(Leaf::Bool(false)));
+                self.literal("false")?;
+                return Ok(Token::Scalar(Scalar::Bool(false)));
             }
             Some(b'n') => {
-                self.word("null")?;
-                return Ok(Start::Null);
+                self.literal("null")?;
+                return Ok(Token::Null);
             }
-            _ => return Err(self.wrong("looking for beginning of value")),
+            _ => return Err(self.syntax_error("looking for beginning of value")),
         };
-        if let Err(why) = self.findings.nest() {
-            return Err(self.wrong(&why));
+        if let Err(reason) = self.errors.count_container() {
+            return Err(self.syntax_error(&reason));
         }
-        self.at += 1;
+        self.pos += 1;
         Ok(start)
     }
 
-    /// The next name in an object, after which the colon is skipped, too; `None` at the end.
+    /// Consumes the next object key and its colon. Returns `None` at the end of the object.
     fn key(&mut self, is_first: &mut bool) -> Result<Option<Cow<'b, str>>, String> {
-        self.space();
+        self.skip_whitespace();
         let may_end = *is_first;
         match self.peek() {
             Some(b'}') => {
-                self.at += 1;
+                self.pos += 1;
                 return Ok(None);
             }
             Some(b',') if !may_end => {
-                self.at += 1;
-                self.space();
+                self.pos += 1;
+                self.skip_whitespace();
             }
-            _ if !may_end => return Err(self.wrong("after object key:value pair")),
+            _ if !may_end => return Err(self.syntax_error("after object key:value pair")),
             _ => {}
         }
         *is_first = false;
         if self.peek() != Some(b'"') {
-            return Err(self.wrong("looking for beginning of object key string"));
+            return Err(self.syntax_error("looking for beginning of object key string"));
         }
         let key = self.text()?;
-        self.space();
+        self.skip_whitespace();
         if self.peek() != Some(b':') {
-            return Err(self.wrong("after object key"));
+            return Err(self.syntax_error("after object key"));
         }
-        self.at += 1;
+        self.pos += 1;
         Ok(Some(key))
     }
 
-    /// Whether another item of a list comes.
+    /// Advances to the next array element and returns whether there is one.
     fn item(&mut self, is_first: bool) -> Result<bool, String> {
-        self.space();
+        self.skip_whitespace();
         match self.peek() {
             Some(b']') => {
-                self.at += 1;
+                self.pos += 1;
                 Ok(false)
             }
             Some(b',') if !is_first => {
-                self.at += 1;
+                self.pos += 1;
                 Ok(true)
             }
             _ if is_first => Ok(true),
-            _ => Err(self.wrong("after array element")),
+            _ => Err(self.syntax_error("after array element")),
         }
     }
 
-    /// Nothing may follow the whole.
+    /// Fails if anything follows the top-level value.
     fn end(&mut self) -> Result<(), String> {
-        self.space();
+        self.skip_whitespace();
         match self.peek() {
             None => Ok(()),
-            Some(_) => Err(self.wrong("after top-level value")),
+            Some(_) => Err(self.syntax_error("after top-level value")),
         }
     }
 
-    fn word(&mut self, word: &'static str) -> Result<(), String> {
-        for expected in word.bytes() {
+    fn literal(&mut self, literal: &'static str) -> Result<(), String> {
+        for expected in literal.bytes() {
             if self.peek() != Some(expected) {
                 let expected = char::from(expected);
-                return Err(self.wrong(&format!("in literal {word} (expecting '{expected}')")));
+                return Err(
+                    self.syntax_error(&format!("in literal {literal} (expecting '{expected}')"))
+                );
             }
-            self.at += 1;
+            self.pos += 1;
         }
         Ok(())
     }
 
     fn number(&mut self) -> Result<&'b str, String> {
-        let start = self.at;
+        let start = self.pos;
         if self.peek() == Some(b'-') {
-            self.at += 1;
+            self.pos += 1;
         }
         match self.peek() {
-            Some(b'0') => self.at += 1,
+            Some(b'0') => self.pos += 1,
             _ => self.digits("in numeric literal")?,
         }
         if self.peek() == Some(b'.') {
-            self.at += 1;
+            self.pos += 1;
             self.digits("after decimal point in numeric literal")?;
         }
         if matches!(self.peek(), Some(b'e' | b'E')) {
-            self.at += 1;
+            self.pos += 1;
             if matches!(self.peek(), Some(b'+' | b'-')) {
-                self.at += 1;
+                self.pos += 1;
             }
             self.digits("in exponent of numeric literal")?;
         }
         // All these bytes are ASCII.
-        Ok(str::from_utf8(&self.body[start..self.at]).unwrap_or_default())
+        Ok(str::from_utf8(&self.body[start..self.pos]).unwrap_or_default())
     }
 
-    /// One digit or more.
+    /// Consumes one or more digits.
     fn digits(&mut self, context: &str) -> Result<(), String> {
-        let rest = &self.body[self.at..];
+        let rest = &self.body[self.pos..];
         match rest.iter().take_while(|byte| byte.is_ascii_digit()).count() {
-            0 => Err(self.wrong(context)),
+            0 => Err(self.syntax_error(context)),
             length => {
-                self.at += length;
+                self.pos += length;
                 Ok(())
             }
         }
     }
 
     fn text(&mut self) -> Result<Cow<'b, str>, String> {
-        self.at += 1;
-        let start = self.at;
-        self.plain_text();
+        self.pos += 1;
+        let start = self.pos;
+        self.skip_unescaped();
         if self.peek() == Some(b'"') {
-            let place = start..self.at;
-            self.at += 1;
-            return Ok(match self.valid.get(place.clone()) {
+            let range = start..self.pos;
+            self.pos += 1;
+            return Ok(match self.utf8.get(range.clone()) {
                 Some(text) => Cow::Borrowed(text),
-                // What is not UTF-8 is replaced, as Go does.
-                None => String::from_utf8_lossy(&self.body[place]),
+                // Invalid UTF-8 is replaced, as in Go.
+                None => String::from_utf8_lossy(&self.body[range]),
             });
         }
-        let mut text = self.body[start..self.at].to_vec();
+        let mut text = self.body[start..self.pos].to_vec();
         loop {
             match self.peek() {
                 Some(b'"') => break,
                 Some(b'\\') => {
-                    self.at += 1;
-                    let one = self.escaped()?;
-                    text.extend_from_slice(one.encode_utf8(&mut [0; 4]).as_bytes());
+                    self.pos += 1;
+                    let c = self.escaped()?;
+                    text.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                 }
-                _ => return Err(self.wrong("in string literal")),
+                _ => return Err(self.syntax_error("in string literal")),
             }
-            let start = self.at;
-            self.plain_text();
-            text.extend_from_slice(&self.body[start..self.at]);
+            let start = self.pos;
+            self.skip_unescaped();
+            text.extend_from_slice(&self.body[start..self.pos]);
         }
-        self.at += 1;
+        self.pos += 1;
         Ok(Cow::Owned(match String::from_utf8(text) {
             Ok(text) => text,
             Err(error) => String::from_utf8_lossy(error.as_bytes()).into_owned(),
         }))
     }
 
-    /// Skips text without quotes or escapes.
-    fn plain_text(&mut self) {
-        let rest = &self.body[self.at..];
+    /// Skips to the next quote, escape or control character.
+    fn skip_unescaped(&mut self) {
+        let rest = &self.body[self.pos..];
         let is_plain = |byte: &&u8| !matches!(**byte, b'"' | b'\\' | 0..=0x1f);
-        self.at += rest.iter().take_while(is_plain).count();
+        self.pos += rest.iter().take_while(is_plain).count();
     }
 
     fn escaped(&mut self) -> Result<char, String> {
-        let one = match self.peek() {
+        let c = match self.peek() {
             Some(b'"') => '"',
             Some(b'\\') => '\\',
             Some(b'/') => '/',
@@ -452,29 +466,29 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
             Some(b'r') => '\r',
             Some(b't') => '\t',
             Some(b'u') => {
-                self.at += 1;
+                self.pos += 1;
                 return self.unicode();
             }
-            _ => return Err(self.wrong("in string escape code")),
+            _ => return Err(self.syntax_error("in string escape code")),
         };
-        self.at += 1;
-        Ok(one)
+        self.pos += 1;
+        Ok(c)
     }
 
-    /// A character from its number, or from a pair of numbers. Half a pair becomes the replacement character.
+    /// Decodes a Unicode escape or a surrogate pair. A lone surrogate becomes the replacement character.
     fn unicode(&mut self) -> Result<char, String> {
         let high = self.hexadecimal()?;
-        if !(0xd800..0xdc00).contains(&high) || !self.body[self.at..].starts_with(b"\\u") {
+        if !(0xd800..0xdc00).contains(&high) || !self.body[self.pos..].starts_with(b"\\u") {
             return Ok(char::from_u32(high).unwrap_or(char::REPLACEMENT_CHARACTER));
         }
-        let before = self.at;
-        self.at += 2;
+        let before = self.pos;
+        self.pos += 2;
         let low = self.hexadecimal()?;
         if (0xdc00..0xe000).contains(&low) {
             let number = 0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00);
             return Ok(char::from_u32(number).unwrap_or(char::REPLACEMENT_CHARACTER));
         }
-        self.at = before;
+        self.pos = before;
         Ok(char::REPLACEMENT_CHARACTER)
     }
 
@@ -483,27 +497,27 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
         for _ in 0..4 {
             let digit = self.peek().and_then(|byte| char::from(byte).to_digit(16));
             let Some(digit) = digit else {
-                return Err(self.wrong("in \\u hexadecimal character escape"));
+                return Err(self.syntax_error("in \\u hexadecimal character escape"));
             };
             number = number * 16 + digit;
-            self.at += 1;
+            self.pos += 1;
         }
         Ok(number)
     }
 
-    fn space(&mut self) {
+    fn skip_whitespace(&mut self) {
         while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
+            self.pos += 1;
         }
     }
 
     fn peek(&self) -> Option<u8> {
-        self.body.get(self.at).copied()
+        self.body.get(self.pos).copied()
     }
 
-    /// What Go says of a byte that may not stand here.
-    fn wrong(&self, context: &str) -> String {
-        let why = match self.peek() {
+    /// Returns Go's syntax error for the current byte.
+    fn syntax_error(&self, context: &str) -> String {
+        let reason = match self.peek() {
             None => "unexpected end of JSON input".to_owned(),
             Some(b'\'') => format!(r"invalid character '\'' {context}"),
             Some(b'"') => format!("invalid character '\"' {context}"),
@@ -514,11 +528,11 @@ impl<'b, 'f, 's, 'g> Parser<'b, 'f, 's, 'g> {
             Some(0xa0) => format!(r"invalid character '\u00a0' {context}"),
             Some(byte) => format!("invalid character '{}' {context}", char::from(byte)),
         };
-        format!("couldn't get version/kind; json parse error: {why}")
+        format!("couldn't get version/kind; json parse error: {reason}")
     }
 }
 
-/// A byte as Go quotes it.
+/// Escapes a byte as Go does.
 fn unprintable(byte: u8) -> String {
     match byte {
         7 => r"\a".to_owned(),

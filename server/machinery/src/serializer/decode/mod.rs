@@ -1,44 +1,44 @@
-//! Turns bodies of requests into JSON trees: JSON, YAML and protobuf, checked against their schema.
+//! Decodes JSON, YAML and protobuf request bodies into JSON values, checked against their schema.
 //!
-//! Each format has its own module. `json` checks the schema while it reads. `yaml` makes a tree first, and `tree`
-//! checks it; `tree` also checks patched objects. `protobuf` can only read what its table has. `Findings` collects what
-//! all of them find wrong, and `leaf` checks single values.
+//! `json` checks the schema while parsing. `yaml` parses first and then runs `tree`, which also checks patched objects.
+//! `protobuf` is driven by a generated table. All of them record problems in `DecodeErrors`, and `scalar` checks
+//! scalars.
 //!
-//! Wrong types and damaged text are errors. Unknown and duplicate fields are left out and reported: the request says
-//! how serious they are (`fieldValidation`).
+//! Syntax errors and type mismatches fail the request. Unknown and duplicate fields are dropped and returned as strict
+//! decoding errors, which the caller handles according to `fieldValidation`.
 
-mod findings;
+mod errors;
 mod json;
-mod leaf;
 pub(crate) mod protobuf;
 mod quantity;
+mod scalar;
 mod tree;
 mod yaml;
 
 #[cfg(test)]
 mod tests;
 
-use findings::Findings;
+use errors::DecodeErrors;
 
 use crate::json::Value;
 use crate::meta::status::Status;
-use crate::scheme::schema::{Definition, Schemas};
+use crate::scheme::schema::{Model, Models};
 
-/// How deep values may be nested. Stored objects are read again by parsers that refuse 128 levels.
-pub(crate) const DEPTH_LIMIT: usize = 100;
+/// The maximum nesting depth. Stored objects are later read by parsers that reject 128 levels.
+pub(crate) const MAX_DEPTH: usize = 100;
 
-/// How many maps and lists a body may have. Each takes two bytes to write, and a few thousand in memory once defaults
-/// are filled in; large objects have some ten thousand.
-const NESTED_LIMIT: usize = 200_000;
+/// The maximum number of maps and lists in a body. Each takes two bytes on the wire but a few kilobytes in memory after
+/// defaulting. Large objects have a few tens of thousands.
+const MAX_CONTAINERS: usize = 200_000;
 
-/// The error for a body that has more.
-fn too_many_nested() -> String {
-    format!("exceeded max count of {NESTED_LIMIT} maps and lists")
+/// Returns the error for exceeding [`MAX_CONTAINERS`].
+fn too_many_containers() -> String {
+    format!("exceeded max count of {MAX_CONTAINERS} maps and lists")
 }
 
-/// The format of a body.
+/// The media type of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Media {
+pub enum MediaType {
     /// `application/json`.
     Json,
     /// `application/yaml`.
@@ -50,146 +50,148 @@ pub enum Media {
 /// A decoded body.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decoded {
-    /// As the schema has it: no unknown fields, no nulls.
+    /// The object, without unknown fields and nulls.
     pub value: Value,
-    /// What strict decoding finds, in order: `unknown field "spec.x"`, `duplicate field "spec.y"`.
-    pub faults: Vec<String>,
+    /// The strict decoding errors, in order: `unknown field "spec.x"`, `duplicate field "spec.y"`.
+    pub strict_errors: Vec<String>,
 }
 
-/// Decodes a body. Without a definition, it accepts any JSON or YAML; protobuf names its kind in the envelope.
+/// Decodes a body. Without a schema, any JSON or YAML is accepted; protobuf declares its kind in the envelope.
 ///
-/// If a protobuf body names its kind, it is decoded as that kind. A caller that expects another kind sees this in
-/// `kind` and `apiVersion`.
+/// A protobuf body that declares a kind is decoded as that kind. A caller that expects another must check `kind` and
+/// `apiVersion`.
 ///
 /// # Errors
 ///
-/// If the body is damaged, or has values of wrong types.
+/// Fails if the body is malformed or a value has the wrong type.
 pub fn decode(
-    media: Media,
+    media_type: MediaType,
     body: &[u8],
-    schemas: &Schemas,
-    definition: Option<Definition>,
+    schemas: &Models,
+    definition: Option<Model>,
 ) -> Result<Decoded, Status> {
-    let mut findings = Findings::new(schemas);
-    let read = match media {
-        Media::Json => json::read(body, schemas, definition, &mut findings),
-        Media::Yaml => yaml::read(body, schemas, definition, &mut findings),
-        Media::Protobuf => protobuf::read(body, schemas, definition, &mut findings),
+    let mut errors = DecodeErrors::new(schemas);
+    let read = match media_type {
+        MediaType::Json => json::read(body, schemas, definition, &mut errors),
+        MediaType::Yaml => yaml::read(body, schemas, definition, &mut errors),
+        MediaType::Protobuf => protobuf::read(body, schemas, definition, &mut errors),
     };
-    let subject = Subject {
+    let context = ErrorContext {
         schemas,
         definition,
         body,
     };
-    let value = read.map_err(|why| subject.unrecognized(&why))?;
-    subject.judge(value, findings)
+    let value = read.map_err(|reason| context.unrecognized(&reason))?;
+    context.finish(value, errors)
 }
 
-/// The same check for a tree that has no text any more, such as a patched object.
+/// Like [`decode`], for an already parsed value such as a patched object.
 ///
 /// # Errors
 ///
-/// If something in it is of the wrong type.
-pub fn conform(value: Value, schemas: &Schemas, definition: Definition) -> Result<Decoded, Status> {
-    check_tree(value, schemas, definition, Findings::new(schemas))
+/// Fails if a value has the wrong type.
+pub fn decode_value(value: Value, schemas: &Models, definition: Model) -> Result<Decoded, Status> {
+    check_tree(value, schemas, definition, DecodeErrors::new(schemas))
 }
 
-/// The same for what a strategic merge patch made. Upstream does not write that as text to read it again, so its errors
-/// about types have other words.
+/// Like [`decode_value`], for the result of a strategic merge patch. Upstream passes that through its unstructured
+/// converter instead of its JSON decoder, so type errors are worded differently.
 ///
 /// # Errors
 ///
-/// If something in it is of the wrong type.
-pub fn restore(value: Value, schemas: &Schemas, definition: Definition) -> Result<Decoded, Status> {
-    let mut findings = Findings::new(schemas);
-    findings.is_restored = true;
-    check_tree(value, schemas, definition, findings)
+/// Fails if a value has the wrong type.
+pub fn from_unstructured(
+    value: Value,
+    schemas: &Models,
+    definition: Model,
+) -> Result<Decoded, Status> {
+    let mut errors = DecodeErrors::new(schemas);
+    errors.is_unstructured = true;
+    check_tree(value, schemas, definition, errors)
 }
 
-/// The same for a part of an object, such as its metadata, in place. The faults name fields from there on.
+/// Like [`decode_value`], in place, for a nested value such as `metadata`. Returns the strict decoding errors, with
+/// paths relative to that value.
 ///
 /// # Errors
 ///
-/// The reason, if something in it is of the wrong type.
-pub(crate) fn conform_part(
-    value: &mut Value,
-    definition: Definition,
-) -> Result<Vec<String>, String> {
-    let schemas = Schemas::builtin();
-    let what = match value {
+/// Fails if a value has the wrong type.
+pub(crate) fn decode_in_place(value: &mut Value, definition: Model) -> Result<Vec<String>, String> {
+    let schemas = Models::builtin();
+    let found = match value {
         Value::Null | Value::Object(_) => None,
         Value::Bool(_) => Some("bool"),
         Value::Number(_) => Some("number"),
         Value::String(_) => Some("string"),
         Value::Array(_) => Some("array"),
     };
-    if let Some(what) = what {
+    if let Some(found) = found {
         let mut names = schemas.name(definition).rsplit('.');
         let kind = names.next().unwrap_or_default();
         let version = names.next().unwrap_or_default();
         return Err(format!(
-            "json: cannot unmarshal {what} into Go value of type {version}.{kind}"
+            "json: cannot unmarshal {found} into Go value of type {version}.{kind}"
         ));
     }
-    let mut findings = Findings::new(schemas);
-    tree::hold(value, schemas, definition, &mut findings);
-    match findings.error {
-        Some(why) => Err(why),
-        None => Ok(findings.faults),
+    let mut errors = DecodeErrors::new(schemas);
+    tree::coerce(value, schemas, definition, &mut errors);
+    match errors.error {
+        Some(reason) => Err(reason),
+        None => Ok(errors.strict_errors),
     }
 }
 
 fn check_tree(
     mut value: Value,
-    schemas: &Schemas,
-    definition: Definition,
-    mut findings: Findings<'_>,
+    schemas: &Models,
+    definition: Model,
+    mut errors: DecodeErrors<'_>,
 ) -> Result<Decoded, Status> {
-    tree::hold(&mut value, schemas, definition, &mut findings);
-    let subject = Subject {
+    tree::coerce(&mut value, schemas, definition, &mut errors);
+    let context = ErrorContext {
         schemas,
         definition: Some(definition),
         body: &[],
     };
-    subject.judge(value, findings)
+    context.finish(value, errors)
 }
 
-/// What an error is about.
-struct Subject<'a> {
-    schemas: &'a Schemas,
-    definition: Option<Definition>,
+/// What error messages need to describe the body.
+struct ErrorContext<'a> {
+    schemas: &'a Models,
+    definition: Option<Model>,
     body: &'a [u8],
 }
 
-impl Subject<'_> {
-    /// What was read, unless there is an error among the findings.
-    fn judge(&self, value: Value, findings: Findings<'_>) -> Result<Decoded, Status> {
-        if let Some(why) = findings.type_meta_error {
-            return Err(self.unrecognized(&why));
+impl ErrorContext<'_> {
+    /// Returns the decoded value, or the recorded error if there is one.
+    fn finish(&self, value: Value, errors: DecodeErrors<'_>) -> Result<Decoded, Status> {
+        if let Some(reason) = errors.type_meta_error {
+            return Err(self.unrecognized(&reason));
         }
-        match findings.error {
-            Some(why) => Err(self.mistyped(&value, &why)),
+        match errors.error {
+            Some(reason) => Err(self.type_mismatch(&value, &reason)),
             None => Ok(Decoded {
                 value,
-                faults: findings.faults,
+                strict_errors: errors.strict_errors,
             }),
         }
     }
 
-    /// The error for a body whose kind cannot be read.
-    fn unrecognized(&self, why: &str) -> Status {
+    /// Returns the error for a body whose kind cannot be determined.
+    fn unrecognized(&self, reason: &str) -> Status {
         let (kind, _) = self.expected();
         let summary = summary(self.body);
         Status::bad_request(match kind {
-            "" => format!("{why} ({summary})"),
+            "" => format!("{reason} ({summary})"),
             _ => format!(
-                "the object provided is unrecognized (must be of type {kind}): {why} ({summary})"
+                "the object provided is unrecognized (must be of type {kind}): {reason} ({summary})"
             ),
         })
     }
 
-    /// The error for a body whose kind can be read, but not all of its values.
-    fn mistyped(&self, value: &Value, why: &str) -> Status {
+    /// Returns the error for a body with a recognized kind but an invalid value.
+    fn type_mismatch(&self, value: &Value, reason: &str) -> Status {
         let text = |name: &str| value[name].as_str().unwrap_or_default();
         let (expected_kind, expected_version) = self.expected();
         let kind = match text("kind") {
@@ -201,14 +203,14 @@ impl Subject<'_> {
             Some(version) => version,
         };
         Status::bad_request(match expected_kind {
-            "" => why.to_owned(),
+            "" => reason.to_owned(),
             _ => format!(
-                "{kind} in version {version:?} cannot be handled as a {expected_kind}: {why}"
+                "{kind} in version {version:?} cannot be handled as a {expected_kind}: {reason}"
             ),
         })
     }
 
-    /// Kind and version of the definition: `io.k8s.api.apps.v1.Deployment` ends in both.
+    /// Returns the expected kind and version, which end a schema name such as `io.k8s.api.apps.v1.Deployment`.
     fn expected(&self) -> (&str, &str) {
         let name = self
             .definition
@@ -221,16 +223,16 @@ impl Subject<'_> {
     }
 }
 
-/// The beginning of a body, to be shown to the client that sent it.
+/// Returns a prefix of the body for error messages.
 fn summary(body: &[u8]) -> String {
-    const SHOWN: usize = 30;
-    let shown = &body[..body.len().min(SHOWN)];
+    const MAX_BYTES: usize = 30;
+    let prefix = &body[..body.len().min(MAX_BYTES)];
     let mut text = match body.first() {
         None => return "<empty>".to_owned(),
-        Some(b'{') => String::from_utf8_lossy(shown).into_owned(),
-        Some(_) => shown.iter().map(|byte| format!("{byte:02x}")).collect(),
+        Some(b'{') => String::from_utf8_lossy(prefix).into_owned(),
+        Some(_) => prefix.iter().map(|byte| format!("{byte:02x}")).collect(),
     };
-    if body.len() > SHOWN {
+    if body.len() > MAX_BYTES {
         text.push_str(" ...");
     }
     text

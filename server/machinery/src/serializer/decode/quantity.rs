@@ -1,26 +1,26 @@
-//! Whether text is an amount, such as `500m` or `1Gi`. What it amounts to does not matter here.
+//! Checks the syntax of a quantity such as `500m` or `1Gi`, without computing its value.
 
-/// What upstream says of text that is no amount at all.
-pub(super) const FORM: &str =
+/// Upstream's `ErrFormatWrong`.
+pub(super) const FORMAT_ERROR: &str =
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";
 
-const SUFFIX: &str = "unable to parse quantity's suffix";
+const SUFFIX_ERROR: &str = "unable to parse quantity's suffix";
 
-/// Fails with upstream's words.
+/// Checks a quantity, returning upstream's error message if it is invalid.
 pub(super) fn check(text: &str) -> Result<(), &'static str> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let digits_end = unsigned
-        .find(|one: char| !one.is_ascii_digit() && one != '.')
+        .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(unsigned.len());
     let (number, suffix) = unsigned.split_at(digits_end);
     let letters_end = suffix
-        .find(|one: char| !"eEinumkKMGTP".contains(one))
+        .find(|c: char| !"eEinumkKMGTP".contains(c))
         .unwrap_or(suffix.len());
     let (_, exponent) = suffix.split_at(letters_end);
     let exponent = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-    let has_form = exponent.bytes().all(|byte| byte.is_ascii_digit());
-    if number.is_empty() || number.matches('.').count() > 1 || !has_form {
-        return Err(FORM);
+    let is_well_formed = exponent.bytes().all(|byte| byte.is_ascii_digit());
+    if number.is_empty() || number.matches('.').count() > 1 || !is_well_formed {
+        return Err(FORMAT_ERROR);
     }
     let is_exponent = suffix
         .strip_prefix(['e', 'E'])
@@ -31,7 +31,7 @@ pub(super) fn check(text: &str) -> Result<(), &'static str> {
     if is_exponent || SUFFIXES.contains(&suffix) {
         Ok(())
     } else {
-        Err(SUFFIX)
+        Err(SUFFIX_ERROR)
     }
 }
 
@@ -40,17 +40,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_valid_amounts_are_accepted() {
+    fn only_valid_quantities_are_accepted() {
         for text in [
             "1", "+1", "-1.5", ".5", "5.", ".", "1Ki", "500m", "1e3", "1E3", "1E", "1e-3", "12Ei",
         ] {
             assert_eq!(check(text), Ok(()), "{text}");
         }
         for text in ["", "x", "1.2.3", "1e1.5", "1 Gi", "m", "1x"] {
-            assert_eq!(check(text), Err(FORM), "{text}");
+            assert_eq!(check(text), Err(FORMAT_ERROR), "{text}");
         }
         for text in ["1K", "1kk", "1e", "1ki", "1m5"] {
-            assert_eq!(check(text), Err(SUFFIX), "{text}");
+            assert_eq!(check(text), Err(SUFFIX_ERROR), "{text}");
         }
     }
 }

@@ -1,9 +1,9 @@
-//! What upstream's decoder answers, case by case.
+//! Checks that results and error messages match upstream's decoder.
 
 use super::*;
 use crate::json::{Value, json};
 
-fn definition(name: &str) -> Definition {
+fn definition(name: &str) -> Model {
     let names = [
         format!("io.k8s.api.apps.v1.{name}"),
         format!("io.k8s.api.core.v1.{name}"),
@@ -12,23 +12,28 @@ fn definition(name: &str) -> Definition {
     ];
     let mut found = names
         .iter()
-        .filter_map(|name| Schemas::builtin().named(name));
+        .filter_map(|name| Models::builtin().by_name(name));
     found.next().unwrap()
 }
 
-fn decode_as(media: Media, kind: &str, body: &str) -> Result<Decoded, Status> {
+fn decode_as(media_type: MediaType, kind: &str, body: &str) -> Result<Decoded, Status> {
     let definition = definition(kind);
-    decode(media, body.as_bytes(), Schemas::builtin(), Some(definition))
+    decode(
+        media_type,
+        body.as_bytes(),
+        Models::builtin(),
+        Some(definition),
+    )
 }
 
 fn json_value(kind: &str, body: &str) -> Value {
-    let decoded = decode_as(Media::Json, kind, body).unwrap();
-    assert_eq!(decoded.faults, Vec::<String>::new());
+    let decoded = decode_as(MediaType::Json, kind, body).unwrap();
+    assert_eq!(decoded.strict_errors, Vec::<String>::new());
     decoded.value
 }
 
 fn yaml_value(body: &str) -> Value {
-    let decoded = decode(Media::Yaml, body.as_bytes(), Schemas::builtin(), None);
+    let decoded = decode(MediaType::Yaml, body.as_bytes(), Models::builtin(), None);
     decoded.unwrap().value
 }
 
@@ -38,22 +43,22 @@ fn message(result: Result<Decoded, Status>) -> String {
     status.message
 }
 
-/// Checks the error for a body, without the words that all errors about a kind begin with.
+/// Asserts the error for a body, ignoring the prefix common to all errors for that kind.
 #[track_caller]
-fn refused(kind: &str, body: &str, why: &str) {
+fn assert_rejected(kind: &str, body: &str, reason: &str) {
     let start = format!("{kind} in version \"v1\" cannot be handled as a {kind}: ");
-    let text = message(decode_as(Media::Json, kind, body));
-    assert_eq!(text.strip_prefix(&start), Some(why), "{text}");
-    // A tree of the same is refused in the same words.
+    let text = message(decode_as(MediaType::Json, kind, body));
+    assert_eq!(text.strip_prefix(&start), Some(reason), "{text}");
+    // The same body, already parsed, is rejected with the same message.
     if let Ok(tree) = serde_json::from_str(body) {
-        let text = message(conform(tree, Schemas::builtin(), definition(kind)));
-        assert_eq!(text.strip_prefix(&start), Some(why), "{text}");
+        let text = message(decode_value(tree, Models::builtin(), definition(kind)));
+        assert_eq!(text.strip_prefix(&start), Some(reason), "{text}");
     }
 }
 
 #[test]
-fn values_of_wrong_types_are_refused_with_the_error_text_of_go() {
-    for (value, what) in [
+fn type_mismatches_return_go_error_messages() {
+    for (value, found) in [
         (r#""3""#, "string"),
         ("1.0", "number 1.0"),
         ("1.5", "number 1.5"),
@@ -62,15 +67,15 @@ fn values_of_wrong_types_are_refused_with_the_error_text_of_go() {
         ("{}", "object"),
         ("[]", "array"),
     ] {
-        refused(
+        assert_rejected(
             "Deployment",
             &format!(r#"{{"spec":{{"replicas":{value}}}}}"#),
             &format!(
-                "json: cannot unmarshal {what} into Go struct field DeploymentSpec.spec.replicas of type int32"
+                "json: cannot unmarshal {found} into Go struct field DeploymentSpec.spec.replicas of type int32"
             ),
         );
     }
-    for (body, place) in [
+    for (body, location) in [
         (
             r#"{"spec":[]}"#,
             "array into Go struct field Deployment.spec of type v1.DeploymentSpec",
@@ -124,23 +129,23 @@ fn values_of_wrong_types_are_refused_with_the_error_text_of_go() {
             "array into Go struct field Volume.spec.template.spec.volumes.VolumeSource.emptyDir of type v1.EmptyDirVolumeSource",
         ),
     ] {
-        refused(
+        assert_rejected(
             "Deployment",
             body,
-            &format!("json: cannot unmarshal {place}"),
+            &format!("json: cannot unmarshal {location}"),
         );
     }
-    refused(
+    assert_rejected(
         "Service",
         r#"{"spec":{"ipFamilies":[5]}}"#,
         "json: cannot unmarshal number into Go struct field ServiceSpec.spec.ipFamilies of type v1.IPFamily",
     );
-    refused(
+    assert_rejected(
         "Service",
         r#"{"spec":{"ipFamilies":5}}"#,
         "json: cannot unmarshal number into Go struct field ServiceSpec.spec.ipFamilies of type []v1.IPFamily",
     );
-    refused(
+    assert_rejected(
         "Secret",
         r#"{"data":{"a":5}}"#,
         "json: cannot unmarshal number into Go struct field Secret.data of type []uint8",
@@ -148,12 +153,12 @@ fn values_of_wrong_types_are_refused_with_the_error_text_of_go() {
 }
 
 #[test]
-fn a_syntax_error_is_reported_before_the_first_wrong_value() {
+fn syntax_errors_take_precedence_over_type_errors() {
     let first = r#"{"spec":{"replicas":"3","paused":1}}"#;
-    let text = message(decode_as(Media::Json, "Deployment", first));
+    let text = message(decode_as(MediaType::Json, "Deployment", first));
     assert!(text.contains("spec.replicas"), "{text}");
-    let damaged = r#"{"spec":{"replicas":"3"}},"#;
-    let text = message(decode_as(Media::Json, "Deployment", damaged));
+    let malformed = r#"{"spec":{"replicas":"3"}},"#;
+    let text = message(decode_as(MediaType::Json, "Deployment", malformed));
     assert_eq!(
         text,
         "the object provided is unrecognized (must be of type Deployment): couldn't get version/kind; \
@@ -164,14 +169,14 @@ fn a_syntax_error_is_reported_before_the_first_wrong_value() {
 #[test]
 fn decoding_errors_name_the_kind_of_the_body() {
     let body = r#"{"apiVersion":"batch/v2","kind":"Job","spec":{"replicas":""}}"#;
-    let text = message(decode_as(Media::Json, "Deployment", body));
+    let text = message(decode_as(MediaType::Json, "Deployment", body));
     let start = "Job in version \"v2\" cannot be handled as a Deployment: json: ";
     assert!(text.starts_with(start), "{text}");
 }
 
 #[test]
 fn a_body_without_a_readable_kind_is_unrecognized() {
-    for (body, why, summary) in [
+    for (body, reason, summary) in [
         (
             "[]",
             "json: cannot unmarshal array into Go value of type struct { APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }",
@@ -189,15 +194,15 @@ fn a_body_without_a_readable_kind_is_unrecognized() {
         ),
         ("", "unexpected end of JSON input", "<empty>"),
     ] {
-        let text = message(decode_as(Media::Json, "Deployment", body));
+        let text = message(decode_as(MediaType::Json, "Deployment", body));
         let start = "the object provided is unrecognized (must be of type Deployment): couldn't get version/kind; json parse error:";
-        assert_eq!(text, format!("{start} {why} ({summary})"));
+        assert_eq!(text, format!("{start} {reason} ({summary})"));
     }
 }
 
 #[test]
-fn damaged_json_is_refused_with_the_error_text_of_go() {
-    for (body, why) in [
+fn malformed_json_returns_go_error_messages() {
+    for (body, reason) in [
         ("{", "unexpected end of JSON input"),
         (r#"{"a":1,"#, "unexpected end of JSON input"),
         (
@@ -264,10 +269,15 @@ fn damaged_json_is_refused_with_the_error_text_of_go() {
         ),
     ] {
         for definition in [None, Some(definition("Deployment"))] {
-            let result = decode(Media::Json, body.as_bytes(), Schemas::builtin(), definition);
+            let result = decode(
+                MediaType::Json,
+                body.as_bytes(),
+                Models::builtin(),
+                definition,
+            );
             let text = message(result);
-            let why = format!("couldn't get version/kind; json parse error: {why} (");
-            assert!(text.contains(&why), "{text}");
+            let reason = format!("couldn't get version/kind; json parse error: {reason} (");
+            assert!(text.contains(&reason), "{text}");
         }
     }
 }
@@ -276,8 +286,8 @@ fn damaged_json_is_refused_with_the_error_text_of_go() {
 fn unknown_and_duplicate_fields_are_reported_in_the_order_of_the_body() {
     let body = r#"{"metadata":{"labels":{"a":"1","a":"2"}},"x":1,"spec":{"foo":1,"foo":2,"replicas":1,"replicas":2,
         "template":{"spec":{"containers":[{"name":"a","name":"b","bar":{"c":[null]}}]}}},"Spec":{}}"#;
-    let decoded = decode_as(Media::Json, "Deployment", body).unwrap();
-    let faults = [
+    let decoded = decode_as(MediaType::Json, "Deployment", body).unwrap();
+    let strict_errors = [
         r#"duplicate field "metadata.labels.a""#,
         r#"unknown field "x""#,
         r#"unknown field "spec.foo""#,
@@ -286,7 +296,7 @@ fn unknown_and_duplicate_fields_are_reported_in_the_order_of_the_body() {
         r#"unknown field "spec.template.spec.containers[0].bar""#,
         r#"unknown field "Spec""#,
     ];
-    assert_eq!(decoded.faults, faults);
+    assert_eq!(decoded.strict_errors, strict_errors);
     let value = json!({
         "metadata": {"labels": {"a": "2"}},
         "spec": {"replicas": 2, "template": {"spec": {"containers": [{"name": "b"}]}}},
@@ -297,8 +307,8 @@ fn unknown_and_duplicate_fields_are_reported_in_the_order_of_the_body() {
 #[test]
 fn duplicate_objects_are_merged() {
     let body = r#"{"metadata":{"name":"a","labels":{"a":"b"}},"metadata":{"labels":{"c":"d"}}}"#;
-    let decoded = decode_as(Media::Json, "Deployment", body).unwrap();
-    assert_eq!(decoded.faults, [r#"duplicate field "metadata""#]);
+    let decoded = decode_as(MediaType::Json, "Deployment", body).unwrap();
+    assert_eq!(decoded.strict_errors, [r#"duplicate field "metadata""#]);
     let labels = json!({"a": "b", "c": "d"});
     assert_eq!(
         decoded.value,
@@ -308,36 +318,41 @@ fn duplicate_objects_are_merged() {
 
 #[test]
 fn a_duplicate_null_field_is_reported() {
-    let decoded = decode_as(Media::Json, "Deployment", r#"{"spec":null,"spec":null}"#).unwrap();
-    assert_eq!(decoded.faults, [r#"duplicate field "spec""#]);
+    let decoded = decode_as(
+        MediaType::Json,
+        "Deployment",
+        r#"{"spec":null,"spec":null}"#,
+    )
+    .unwrap();
+    assert_eq!(decoded.strict_errors, [r#"duplicate field "spec""#]);
 }
 
 #[test]
-fn no_more_than_a_hundred_faults_are_reported() {
+fn at_most_100_strict_errors_are_reported() {
     let fields: Vec<String> = (0..150).map(|number| format!("\"x{number}\":1")).collect();
     let body = format!("{{{}}}", fields.join(","));
     assert_eq!(
-        decode_as(Media::Json, "Deployment", &body)
+        decode_as(MediaType::Json, "Deployment", &body)
             .unwrap()
-            .faults
+            .strict_errors
             .len(),
         100
     );
 }
 
 #[test]
-fn the_total_length_of_reported_faults_is_limited() {
+fn total_size_of_strict_errors_is_limited() {
     let fields = vec![r#""a":1"#; 10_000].join(",");
     let body = format!(r#"{{"{}":{{{fields}}}}}"#, "x".repeat(1 << 20));
-    let decoded = decode(Media::Json, body.as_bytes(), Schemas::builtin(), None).unwrap();
-    assert_eq!(decoded.faults.len(), 1);
+    let decoded = decode(MediaType::Json, body.as_bytes(), Models::builtin(), None).unwrap();
+    assert_eq!(decoded.strict_errors.len(), 1);
 }
 
 #[test]
 fn many_repeated_null_fields_are_dropped() {
     let nulls = |name: &str| format!(r#""{name}":null,"#).repeat(100_000);
     let body = format!(r#"{{{}{}"spec":{{}}}}"#, nulls("status"), nulls("metadata"));
-    let decoded = decode_as(Media::Json, "Pod", &body).unwrap();
+    let decoded = decode_as(MediaType::Json, "Pod", &body).unwrap();
     assert_eq!(decoded.value, json!({ "spec": {} }));
 }
 
@@ -349,31 +364,31 @@ fn null_fields_are_dropped_and_other_nulls_become_empty_values() {
             "spec":{"replicas":null,"template":{"spec":{"containers":[null,{"args":[null]}]}}}}"#,
     );
     let containers = json!([{}, {"args": [""]}]);
-    let kept = json!({"metadata": {"labels": {"a": ""}}, "spec": {"template": {"spec": {"containers": containers}}}});
-    assert_eq!(value, kept);
+    let expected = json!({"metadata": {"labels": {"a": ""}}, "spec": {"template": {"spec": {"containers": containers}}}});
+    assert_eq!(value, expected);
     assert_eq!(json_value("Deployment", "null"), json!({}));
 }
 
 #[test]
 fn values_that_the_schema_does_not_describe_are_kept_unchanged() {
     let body = r#"{"data":{"a":1,"a":2,"b":null,"c":[1.0,12345678901234567890]},"revision":1}"#;
-    let kept: Value = serde_json::from_str(body).unwrap();
-    assert_eq!(json_value("ControllerRevision", body), kept);
+    let expected: Value = serde_json::from_str(body).unwrap();
+    assert_eq!(json_value("ControllerRevision", body), expected);
     let body = r#"{"spec":{"versions":[{"schema":{"openAPIV3Schema":{"default":{"x":null},"items":[{"type":"a"}]}}}]}}"#;
-    let kept: Value = serde_json::from_str(body).unwrap();
-    assert_eq!(json_value("CustomResourceDefinition", body), kept);
+    let expected: Value = serde_json::from_str(body).unwrap();
+    assert_eq!(json_value("CustomResourceDefinition", body), expected);
 }
 
 #[test]
 fn without_a_schema_everything_is_kept_and_duplicates_are_reported() {
     let body = r#"{"spec":{"a":[{"b":1,"b":null}]},"x":1}"#;
-    let decoded = decode(Media::Json, body.as_bytes(), Schemas::builtin(), None).unwrap();
-    assert_eq!(decoded.faults, [r#"duplicate field "spec.a[0].b""#]);
+    let decoded = decode(MediaType::Json, body.as_bytes(), Models::builtin(), None).unwrap();
+    assert_eq!(decoded.strict_errors, [r#"duplicate field "spec.a[0].b""#]);
     assert_eq!(decoded.value, json!({"spec": {"a": [{"b": null}]}, "x": 1}));
 }
 
 #[test]
-fn amounts_may_be_numbers_and_ports_may_be_numbers_or_names() {
+fn quantities_and_ports_accept_numbers_and_strings() {
     let value = json_value(
         "Pod",
         r#"{"spec":{"containers":[{"resources":{"limits":{"a":1,"b":1.5,"c":" 1Gi","d":1e3,"e":null}},
@@ -386,12 +401,12 @@ fn amounts_may_be_numbers_and_ports_may_be_numbers_or_names() {
     assert_eq!(container["readinessProbe"]["httpGet"]["port"], "http");
     for value in ["\"x\"", "true", "{}"] {
         let body = format!(r#"{{"spec":{{"overhead":{{"a":{value}}}}}}}"#);
-        refused("Pod", &body, quantity::FORM);
+        assert_rejected("Pod", &body, quantity::FORMAT_ERROR);
     }
 }
 
 #[test]
-fn times_are_checked_and_kept_as_upstream_writes_them() {
+fn timestamps_are_validated_and_normalized() {
     let value = json_value(
         "Pod",
         r#"{"metadata":{"creationTimestamp":"2024-02-20T23:00:00.5+02:00"}}"#,
@@ -405,7 +420,7 @@ fn times_are_checked_and_kept_as_upstream_writes_them() {
         r#"{"spec":{"renewTime":"2024-02-20T23:00:00.123456Z"}}"#,
     );
     assert_eq!(value["spec"]["renewTime"], "2024-02-20T23:00:00.123456Z");
-    refused(
+    assert_rejected(
         "Lease",
         r#"{"spec":{"renewTime":"2024-02-20T23:00:00Z"}}"#,
         r#"parsing time "2024-02-20T23:00:00Z" as "2006-01-02T15:04:05.000000Z07:00": cannot parse "Z" as ".000000""#,
@@ -413,7 +428,7 @@ fn times_are_checked_and_kept_as_upstream_writes_them() {
 }
 
 #[test]
-fn bytes_must_be_base64_as_go_reads_it() {
+fn base64_is_decoded_as_in_go() {
     let value = json_value(
         "Secret",
         "{\"data\":{\"a\":\"YQ==\\n\",\"b\":\"YR==\",\"c\":\"\",\"d\":null}}",
@@ -422,7 +437,7 @@ fn bytes_must_be_base64_as_go_reads_it() {
         value["data"],
         json!({"a": "YQ==", "b": "YQ==", "c": "", "d": ""})
     );
-    for (text, place) in [
+    for (text, location) in [
         ("!", 0),
         ("YQ", 0),
         ("YQ=x", 2),
@@ -433,21 +448,21 @@ fn bytes_must_be_base64_as_go_reads_it() {
         ("YWJjYQ===", 8),
     ] {
         let body = json!({"data": {"a": text}}).to_string();
-        refused(
+        assert_rejected(
             "Secret",
             &body,
-            &format!("illegal base64 data at input byte {place}"),
+            &format!("illegal base64 data at input byte {location}"),
         );
     }
 }
 
 #[test]
-fn text_is_read_as_go_reads_it() {
+fn strings_are_decoded_as_in_go() {
     let body = b"{\"metadata\":{\"annotations\":{\"\\u0061\":\"\\ud83d\\ude00\\n\",\"b\":\"\\ud800x\",\"c\":\"\xff\"}}}";
     let decoded = decode(
-        Media::Json,
+        MediaType::Json,
         body,
-        Schemas::builtin(),
+        Models::builtin(),
         Some(definition("Pod")),
     )
     .unwrap();
@@ -456,13 +471,13 @@ fn text_is_read_as_go_reads_it() {
 }
 
 #[test]
-fn a_body_that_is_nested_too_deeply_is_refused_in_every_format() {
+fn excessive_nesting_is_rejected_in_every_format() {
     let depth = 100_000;
     let body = "[".repeat(depth) + &"]".repeat(depth);
     let text = message(decode(
-        Media::Json,
+        MediaType::Json,
         body.as_bytes(),
-        Schemas::builtin(),
+        Models::builtin(),
         None,
     ));
     assert!(
@@ -470,21 +485,21 @@ fn a_body_that_is_nested_too_deeply_is_refused_in_every_format() {
         "{text}"
     );
     let unknown = format!("{{\"x\":{body}}}");
-    assert!(decode_as(Media::Json, "Pod", &unknown).is_err());
-    assert!(decode(Media::Yaml, body.as_bytes(), Schemas::builtin(), None).is_err());
-    let fits = "[".repeat(DEPTH_LIMIT) + &"]".repeat(DEPTH_LIMIT);
-    for media in [Media::Json, Media::Yaml] {
-        assert!(decode(media, fits.as_bytes(), Schemas::builtin(), None).is_ok());
+    assert!(decode_as(MediaType::Json, "Pod", &unknown).is_err());
+    assert!(decode(MediaType::Yaml, body.as_bytes(), Models::builtin(), None).is_err());
+    let fits = "[".repeat(MAX_DEPTH) + &"]".repeat(MAX_DEPTH);
+    for media_type in [MediaType::Json, MediaType::Yaml] {
+        assert!(decode(media_type, fits.as_bytes(), Models::builtin(), None).is_ok());
     }
     let mut deep = json!(1);
-    for _ in 0..DEPTH_LIMIT {
+    for _ in 0..MAX_DEPTH {
         deep = json!({ "a": deep });
     }
     let revision = json!({ "data": deep });
     assert!(
-        conform(
+        decode_value(
             revision,
-            Schemas::builtin(),
+            Models::builtin(),
             definition("ControllerRevision")
         )
         .is_err()
@@ -493,19 +508,19 @@ fn a_body_that_is_nested_too_deeply_is_refused_in_every_format() {
 
 #[test]
 fn the_number_of_maps_and_lists_in_a_body_is_limited() {
-    let fits = format!("[{}{{}}]", "[],".repeat(NESTED_LIMIT - 2));
-    assert!(decode(Media::Json, fits.as_bytes(), Schemas::builtin(), None).is_ok());
+    let fits = format!("[{}{{}}]", "[],".repeat(MAX_CONTAINERS - 2));
+    assert!(decode(MediaType::Json, fits.as_bytes(), Models::builtin(), None).is_ok());
     let body = format!(r#"{{"x":{fits}}}"#);
-    let why = "exceeded max count of 200000 maps and lists";
-    for media in [Media::Json, Media::Yaml] {
-        let text = message(decode_as(media, "Pod", &body));
-        assert!(text.contains(why), "{text}");
+    let reason = "exceeded max count of 200000 maps and lists";
+    for media_type in [MediaType::Json, MediaType::Yaml] {
+        let text = message(decode_as(media_type, "Pod", &body));
+        assert!(text.contains(reason), "{text}");
     }
 }
 
 #[test]
-fn what_a_strategic_patch_made_is_refused_in_words_of_its_own() {
-    for (tree, why) in [
+fn from_unstructured_returns_converter_error_messages() {
+    for (tree, reason) in [
         (
             json!({"metadata": {"labels": "x"}}),
             "cannot restore map from string",
@@ -527,26 +542,30 @@ fn what_a_strategic_patch_made_is_refused_in_words_of_its_own() {
             "unrecognized type: bool",
         ),
     ] {
-        let text = message(restore(tree, Schemas::builtin(), definition("Pod")));
-        assert!(text.ends_with(&format!(": {why}")), "{text}");
+        let text = message(from_unstructured(
+            tree,
+            Models::builtin(),
+            definition("Pod"),
+        ));
+        assert!(text.ends_with(&format!(": {reason}")), "{text}");
     }
 }
 
 #[test]
-fn a_parsed_tree_is_checked_against_the_schema_like_text() {
+fn decode_value_applies_the_schema() {
     let tree = json!({
         "metadata": {"labels": {"a": null}, "x": 1},
         "spec": {"replicas": null, "template": {"spec": {"containers": [null, {"foo": 1}], "overhead": {"cpu": 1}}}},
     });
-    let decoded = conform(tree, Schemas::builtin(), definition("Deployment")).unwrap();
-    let faults = [
+    let decoded = decode_value(tree, Models::builtin(), definition("Deployment")).unwrap();
+    let strict_errors = [
         r#"unknown field "metadata.x""#,
         r#"unknown field "spec.template.spec.containers[1].foo""#,
     ];
-    assert_eq!(decoded.faults, faults);
+    assert_eq!(decoded.strict_errors, strict_errors);
     let spec = json!({"containers": [{}, {}], "overhead": {"cpu": "1"}});
-    let kept = json!({"metadata": {"labels": {"a": ""}}, "spec": {"template": {"spec": spec}}});
-    assert_eq!(decoded.value, kept);
+    let expected = json!({"metadata": {"labels": {"a": ""}}, "spec": {"template": {"spec": spec}}});
+    assert_eq!(decoded.value, expected);
 }
 
 #[test]
@@ -603,28 +622,28 @@ fn yaml_has_the_booleans_and_numbers_of_version_1_1() {
 }
 
 #[test]
-fn keys_of_yaml_become_text() {
+fn yaml_keys_become_strings() {
     let value = yaml_value("{y: 1, n: 2, 0x10: 3, 1.0: 4, \"on\": 5, 1.5: 6}");
-    let kept = json!({"true": 1, "false": 2, "16": 3, "1": 4, "on": 5, "1.5": 6});
-    assert_eq!(value, kept);
+    let expected = json!({"true": 1, "false": 2, "16": 3, "1": 4, "on": 5, "1.5": 6});
+    assert_eq!(value, expected);
     for body in ["~: a", "[a]: b", "{a: b}: c"] {
         assert!(
-            decode(Media::Yaml, body.as_bytes(), Schemas::builtin(), None).is_err(),
+            decode(MediaType::Yaml, body.as_bytes(), Models::builtin(), None).is_err(),
             "{body}"
         );
     }
 }
 
 #[test]
-fn duplicate_yaml_keys_are_reported_as_one_fault_before_other_faults() {
+fn duplicate_yaml_keys_are_reported_first_as_one_strict_error() {
     let body = "spec:\n  foo: 1\n  replicas: 3\n  replicas: 4\nmetadata:\n  labels:\n    a: b\n    a: c\n5: 1\n5: 2\n\"5\": 3\n";
-    let decoded = decode_as(Media::Yaml, "Deployment", body).unwrap();
-    let faults = [
+    let decoded = decode_as(MediaType::Yaml, "Deployment", body).unwrap();
+    let strict_errors = [
         "yaml: unmarshal errors:\n  line 4: key \"replicas\" already set in map\n  line 8: key \"a\" already set in map\n  line 10: key 5 already set in map",
         r#"unknown field "5""#,
         r#"unknown field "spec.foo""#,
     ];
-    assert_eq!(decoded.faults, faults);
+    assert_eq!(decoded.strict_errors, strict_errors);
     assert_eq!(
         decoded.value,
         json!({"metadata": {"labels": {"a": "c"}}, "spec": {"replicas": 4}})
@@ -639,7 +658,7 @@ fn yaml_aliases_and_merges_are_expanded() {
     assert_eq!(value["b"], json!({"x": 1, "true": 2}));
     assert_eq!(value["c"], json!({"x": 1, "true": 2, "z": 3}));
     assert_eq!(value["d"], json!({"p": 1, "q": 3}));
-    for (body, why) in [
+    for (body, reason) in [
         ("a: *x", "unknown anchor"),
         ("a: &a [*a]", "contains itself"),
         (
@@ -648,12 +667,12 @@ fn yaml_aliases_and_merges_are_expanded() {
         ),
     ] {
         let text = message(decode(
-            Media::Yaml,
+            MediaType::Yaml,
             body.as_bytes(),
-            Schemas::builtin(),
+            Models::builtin(),
             None,
         ));
-        assert!(text.contains(why), "{text}");
+        assert!(text.contains(reason), "{text}");
     }
 }
 
@@ -668,9 +687,9 @@ fn yaml_aliases_cannot_exhaust_the_memory() {
         ));
     }
     let text = message(decode(
-        Media::Yaml,
+        MediaType::Yaml,
         bomb.as_bytes(),
-        Schemas::builtin(),
+        Models::builtin(),
         None,
     ));
     assert!(
@@ -679,9 +698,9 @@ fn yaml_aliases_cannot_exhaust_the_memory() {
     );
     let many = format!("a: &a {{}}\nb: [{}]", "*a, ".repeat(150_000));
     let text = message(decode(
-        Media::Yaml,
+        MediaType::Yaml,
         many.as_bytes(),
-        Schemas::builtin(),
+        Models::builtin(),
         None,
     ));
     assert!(
@@ -693,9 +712,9 @@ fn yaml_aliases_cannot_exhaust_the_memory() {
         deep.push_str(&format!("a{level}: &a{level} [*a{}]\n", level - 1));
     }
     let text = message(decode(
-        Media::Yaml,
+        MediaType::Yaml,
         deep.as_bytes(),
-        Schemas::builtin(),
+        Models::builtin(),
         None,
     ));
     assert!(text.contains("exceeded max depth"), "{text}");
@@ -706,29 +725,32 @@ fn objects_with_200_000_keys_are_decoded() {
     let keys = |write: fn(u32) -> String| (0..200_000).map(write).collect::<Vec<_>>().join(",");
     let labels = keys(|number| format!("\"{number}\":\"\""));
     let body = format!(r#"{{"metadata":{{"labels":{{"a":""}},"labels":{{{labels}}}}}}}"#);
-    let decoded = decode_as(Media::Json, "Pod", &body).unwrap();
-    assert_eq!(decoded.faults, [r#"duplicate field "metadata.labels""#]);
+    let decoded = decode_as(MediaType::Json, "Pod", &body).unwrap();
+    assert_eq!(
+        decoded.strict_errors,
+        [r#"duplicate field "metadata.labels""#]
+    );
     let body = format!(
         "{{{},{}}}",
         keys(|number| format!("{number}: a")),
         keys(|number| format!("\"{number}\": b"))
     );
-    let decoded = decode(Media::Yaml, body.as_bytes(), Schemas::builtin(), None).unwrap();
-    assert_eq!(decoded.faults, Vec::<String>::new());
+    let decoded = decode(MediaType::Yaml, body.as_bytes(), Models::builtin(), None).unwrap();
+    assert_eq!(decoded.strict_errors, Vec::<String>::new());
 }
 
 #[test]
 fn only_the_first_document_of_yaml_is_read() {
     assert_eq!(yaml_value("a: 1\n---\nb: ["), json!({"a": 1}));
     assert_eq!(yaml_value("---\n---\nb: 1"), json!(null));
-    let decoded = decode_as(Media::Yaml, "Deployment", "# nothing\n").unwrap();
+    let decoded = decode_as(MediaType::Yaml, "Deployment", "# nothing\n").unwrap();
     assert_eq!(decoded.value, json!({}));
 }
 
 #[test]
 fn yaml_is_checked_against_the_schema_too() {
     let text = message(decode_as(
-        Media::Yaml,
+        MediaType::Yaml,
         "Deployment",
         "metadata: {annotations: {a: yes}}",
     ));
@@ -737,13 +759,13 @@ fn yaml_is_checked_against_the_schema_too() {
         "Deployment in version \"v1\" cannot be handled as a Deployment: json: cannot unmarshal bool into Go struct \
          field ObjectMeta.metadata.annotations of type string"
     );
-    let text = message(decode_as(Media::Yaml, "Deployment", "a: .inf"));
+    let text = message(decode_as(MediaType::Yaml, "Deployment", "a: .inf"));
     assert_eq!(
         text,
         "the object provided is unrecognized (must be of type Deployment): json: unsupported value: +Inf \
          (613a202e696e66)"
     );
-    let text = message(decode_as(Media::Yaml, "Deployment", "- a"));
+    let text = message(decode_as(MediaType::Yaml, "Deployment", "- a"));
     assert!(
         text.contains("cannot unmarshal array into Go value of type struct {"),
         "{text}"

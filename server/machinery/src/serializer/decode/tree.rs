@@ -1,64 +1,64 @@
-//! Checks trees against the schema, in place.
+//! Checks an already parsed value against the schema, in place.
 
-use super::DEPTH_LIMIT;
-use super::findings::{Findings, Place};
-use super::leaf::{self, Leaf, Leaves, Read};
+use super::errors::{DecodeErrors, FieldPath};
+use super::scalar::{RawNumber, Scalar, ScalarDecoder};
+use super::{MAX_DEPTH, scalar};
 use crate::json::{Map, Value};
-use crate::scheme::schema::{Definition, Schema, Schemas, Shape};
+use crate::scheme::schema::{Model, Models, Schema, Shape};
 
-/// Drops what the schema does not have.
-pub(super) fn hold(
+/// Normalizes a value to its schema, dropping unknown fields.
+pub(super) fn coerce(
     value: &mut Value,
-    schemas: &Schemas,
-    definition: Definition,
-    findings: &mut Findings<'_>,
+    schemas: &Models,
+    definition: Model,
+    errors: &mut DecodeErrors<'_>,
 ) {
     let schema = Schema {
-        shape: Shape::Defined(definition),
+        shape: Shape::Ref(definition),
         ..Schema::default()
     };
     if value.is_null() {
         *value = Value::Object(Map::new());
     }
-    let mut walk = Walk {
+    let mut walker = Walker {
         schemas,
-        leaves: Leaves::new(schemas),
-        findings,
+        scalars: ScalarDecoder::new(schemas),
+        errors,
     };
-    walk.known(value, &schema, &Place::Root, 0);
+    walker.typed(value, &schema, &FieldPath::Root, 0);
 }
 
-struct Walk<'f, 's, 'g> {
-    schemas: &'s Schemas,
-    leaves: Leaves,
-    findings: &'f mut Findings<'g>,
+struct Walker<'f, 's, 'g> {
+    schemas: &'s Models,
+    scalars: ScalarDecoder,
+    errors: &'f mut DecodeErrors<'g>,
 }
 
-impl Walk<'_, '_, '_> {
-    /// A value that the schema knows, and that is not null.
-    fn known(&mut self, value: &mut Value, schema: &Schema, place: &Place<'_>, depth: usize) {
-        let (shape, definition) = leaf::resolve(self.schemas, schema);
+impl Walker<'_, '_, '_> {
+    /// Checks a non-null value that has a schema.
+    fn typed(&mut self, value: &mut Value, schema: &Schema, path: &FieldPath<'_>, depth: usize) {
+        let (shape, definition) = scalar::resolve(self.schemas, schema);
         let is_nested = value.is_object() || value.is_array();
-        if depth >= DEPTH_LIMIT && is_nested {
-            self.refuse_depth(value);
+        if depth >= MAX_DEPTH && is_nested {
+            self.fail_depth(value);
             return;
         }
-        let leaf = match (shape, value) {
+        let scalar = match (shape, value) {
             (Shape::Any, value) => {
-                if !is_within(value, DEPTH_LIMIT - depth.min(DEPTH_LIMIT)) {
-                    self.refuse_depth(value);
+                if !is_within(value, MAX_DEPTH - depth.min(MAX_DEPTH)) {
+                    self.fail_depth(value);
                 }
                 return;
             }
             (Shape::Object(fields), Value::Object(object)) => {
                 object.retain(|key, value| {
                     let Some((name, schema)) = fields.fields.get_key_value(key.as_str()) else {
-                        self.findings.unknown(place, key);
+                        self.errors.unknown(path, key);
                         return false;
                     };
                     if !value.is_null() {
-                        let inner = Place::Field(place, name, definition);
-                        self.known(value, schema, &inner, depth + 1);
+                        let element = FieldPath::Field(path, name, definition);
+                        self.typed(value, schema, &element, depth + 1);
                     }
                     !value.is_null()
                 });
@@ -66,43 +66,43 @@ impl Walk<'_, '_, '_> {
             }
             (Shape::Map(values), Value::Object(map)) => {
                 for (key, value) in map.iter_mut() {
-                    self.inner(value, values, &Place::Key(place, key), depth + 1);
+                    self.element(value, values, &FieldPath::Key(path, key), depth + 1);
                 }
                 return;
             }
             (Shape::List(items), Value::Array(list)) => {
                 for (index, value) in list.iter_mut().enumerate() {
-                    self.inner(value, items, &Place::Index(place, index), depth + 1);
+                    self.element(value, items, &FieldPath::Index(path, index), depth + 1);
                 }
                 return;
             }
-            // The most frequent case: plain text stays as it is.
-            (Shape::Text(crate::scheme::schema::Format::Plain), Value::String(_)) => return,
-            (_, value) => (value_leaf(value), value),
+            // Fast path: plain strings need no normalization.
+            (Shape::String(crate::scheme::schema::Format::Plain), Value::String(_)) => return,
+            (_, value) => (take_scalar(value), value),
         };
-        let (leaf, value) = leaf;
+        let (scalar, value) = scalar;
         let resolved = (shape, definition);
         *value = self
-            .leaves
-            .hold(leaf, schema, resolved, place, self.findings);
+            .scalars
+            .coerce(scalar, schema, resolved, path, self.errors);
     }
 
-    fn refuse_depth(&mut self, value: &mut Value) {
-        self.findings.refuse(|| "exceeded max depth".to_owned());
+    fn fail_depth(&mut self, value: &mut Value) {
+        self.errors.fail(|| "exceeded max depth".to_owned());
         *value = Value::Null;
     }
 
-    /// A value in a map or a list. Null becomes the zero value of Go's type.
-    fn inner(&mut self, value: &mut Value, schema: &Schema, place: &Place<'_>, depth: usize) {
+    /// Checks a map value or list element. Null becomes Go's zero value.
+    fn element(&mut self, value: &mut Value, schema: &Schema, path: &FieldPath<'_>, depth: usize) {
         if value.is_null() {
-            *value = leaf::zero(self.schemas.shape(schema));
+            *value = scalar::zero(self.schemas.shape(schema));
         } else {
-            self.known(value, schema, place, depth);
+            self.typed(value, schema, path, depth);
         }
     }
 }
 
-/// Whether a value is nested no deeper than `depth`.
+/// Returns whether a value is nested at most `depth` levels deep.
 fn is_within(value: &Value, depth: usize) -> bool {
     match value {
         Value::Object(map) => depth > 0 && map.values().all(|value| is_within(value, depth - 1)),
@@ -111,13 +111,13 @@ fn is_within(value: &Value, depth: usize) -> bool {
     }
 }
 
-/// Takes a value out of its tree.
-fn value_leaf(value: &mut Value) -> Leaf<'static> {
+/// Takes a value, leaving null in its place.
+fn take_scalar(value: &mut Value) -> Scalar<'static> {
     match value.take() {
-        Value::Null | Value::Object(_) => Leaf::Object,
-        Value::Bool(value) => Leaf::Bool(value),
-        Value::Number(number) => Leaf::Number(Read::Number(number)),
-        Value::String(text) => Leaf::Text(text.into()),
-        Value::Array(_) => Leaf::List,
+        Value::Null | Value::Object(_) => Scalar::Object,
+        Value::Bool(value) => Scalar::Bool(value),
+        Value::Number(number) => Scalar::Number(RawNumber::Number(number)),
+        Value::String(text) => Scalar::Text(text.into()),
+        Value::Array(_) => Scalar::List,
     }
 }

@@ -1,31 +1,31 @@
-//! Reads YAML into trees, as Kubernetes does: with the booleans and numbers of YAML 1.1, with keys as text, and only
-//! the first document.
+//! Decodes YAML like Kubernetes: with YAML 1.1 booleans and numbers, keys converted to strings, and only the first
+//! document.
 //!
-//! This reads the events of the parser, not the values that a higher crate makes of them. Only the events show whether
-//! a `yes` has quotes, and where a duplicate key is.
+//! It consumes parser events instead of using a higher-level crate, because only events reveal whether a `yes` was
+//! quoted and where a duplicate key is.
 
 use std::collections::HashMap;
 
 use granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, Tag};
 
-use super::findings::{FAULTS_LIMIT, Findings};
-use super::{DEPTH_LIMIT, NESTED_LIMIT, too_many_nested, tree};
+use super::errors::{DecodeErrors, MAX_STRICT_ERRORS};
+use super::{MAX_CONTAINERS, MAX_DEPTH, too_many_containers, tree};
 use crate::json::{Map, Number, Value};
-use crate::scheme::schema::{Definition, Schemas};
+use crate::scheme::schema::{Model, Models};
 
-/// How much aliases may add to a document: one unit for each byte of text, and some for each value. Without a limit, a
-/// few lines could stand for more than any memory holds.
-const ALIASES_LIMIT: usize = 4 << 20;
+/// Limits alias expansion, counting one unit per string byte plus a fixed weight per value. Without a limit, a few
+/// lines could exhaust memory ("billion laughs").
+const MAX_ALIAS_WEIGHT: usize = 4 << 20;
 
-/// The units of a value without its text: about the bytes that it takes in memory.
+/// The weight of a value excluding string contents: roughly its size in memory.
 const VALUE_WEIGHT: usize = 40;
 
-/// Reads a body. Fails if it is not YAML.
+/// Decodes a body. Fails on a syntax error.
 pub(super) fn read(
     body: &[u8],
-    schemas: &Schemas,
-    definition: Option<Definition>,
-    findings: &mut Findings<'_>,
+    schemas: &Models,
+    definition: Option<Model>,
+    errors: &mut DecodeErrors<'_>,
 ) -> Result<Value, String> {
     let text = str::from_utf8(body).map_err(|_| "yaml: invalid leading UTF-8 octet".to_owned())?;
     let mut options = granit_parser::Options::default();
@@ -34,16 +34,16 @@ pub(super) fn read(
         events: Parser::new_from_str_with_options(text, options),
         anchors: HashMap::new(),
         aliased: 0,
-        nested: 0,
+        containers: 0,
         duplicates: Vec::new(),
     };
     let mut value = reader.document()?;
     if !reader.duplicates.is_empty() {
         let lines = reader.duplicates.join("\n  ");
-        findings.fault(|| format!("yaml: unmarshal errors:\n  {lines}"));
+        errors.strict_error(|| format!("yaml: unmarshal errors:\n  {lines}"));
     }
     if let Some(definition) = definition {
-        tree::hold(&mut value, schemas, definition, findings);
+        tree::coerce(&mut value, schemas, definition, errors);
     }
     Ok(value)
 }
@@ -51,22 +51,22 @@ pub(super) fn read(
 struct Reader<'t> {
     events: Parser<'t, granit_parser::StrInput<'t>>,
     anchors: HashMap<usize, Anchored>,
-    /// How much of [`ALIASES_LIMIT`] is used.
+    /// Counted against [`MAX_ALIAS_WEIGHT`].
     aliased: usize,
-    /// How many maps and lists are written out so far.
-    nested: usize,
+    /// The number of maps and lists parsed so far, excluding alias expansions.
+    containers: usize,
     duplicates: Vec<String>,
 }
 
-/// A value that may be referred to.
+/// A value with an anchor.
 struct Anchored {
     value: Value,
     weight: usize,
-    /// How deep values are inside it.
+    /// The nesting depth of the value.
     depth: usize,
 }
 
-/// A key as YAML has it: `1` and `"1"` are different keys, but the same in JSON.
+/// A YAML key. `1` and `"1"` are distinct in YAML but the same in JSON.
 #[derive(Clone, Debug, PartialEq)]
 enum Key {
     Text(String),
@@ -82,7 +82,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// The first document, or null if there is none.
+    /// Parses the first document. Returns null if there is none.
     fn document(&mut self) -> Result<Value, String> {
         loop {
             match self.next()?.0 {
@@ -101,12 +101,12 @@ impl<'t> Reader<'t> {
 
     fn node(&mut self, event: Event<'t>, depth: usize) -> Result<Value, String> {
         let is_nested = matches!(event, Event::SequenceStart(..) | Event::MappingStart(..));
-        if is_nested && depth >= DEPTH_LIMIT {
+        if is_nested && depth >= MAX_DEPTH {
             return Err("yaml: exceeded max depth".to_owned());
         }
-        self.nested += usize::from(is_nested);
-        if self.nested > NESTED_LIMIT {
-            return Err(format!("yaml: {}", too_many_nested()));
+        self.containers += usize::from(is_nested);
+        if self.containers > MAX_CONTAINERS {
+            return Err(format!("yaml: {}", too_many_containers()));
         }
         let (value, anchor) = match event {
             Event::Alias(anchor) => return self.alias(anchor, depth),
@@ -142,8 +142,8 @@ impl<'t> Reader<'t> {
 
     fn map(&mut self, depth: usize) -> Result<Value, String> {
         let mut map = Map::new();
-        // Keys that are not text, by their names in JSON. Most maps have none.
-        let mut others: HashMap<String, Key> = HashMap::new();
+        // Non-string keys, by their JSON names. Most maps have none.
+        let mut non_string_keys: HashMap<String, Key> = HashMap::new();
         loop {
             let (event, span) = self.next()?;
             let line = span.start.line();
@@ -153,13 +153,13 @@ impl<'t> Reader<'t> {
             if is_merge(&event) {
                 let (event, _) = self.next()?;
                 let merged = self.node(event, depth + 1)?;
-                self.merge(merged, line, &mut map, &mut others)?;
+                self.merge(merged, line, &mut map, &mut non_string_keys)?;
                 continue;
             }
             let key = self.key(event, depth)?;
             let (event, _) = self.next()?;
             let value = self.node(event, depth + 1)?;
-            self.put(key, value, line, &mut map, &mut others);
+            self.put(key, value, line, &mut map, &mut non_string_keys);
         }
     }
 
@@ -173,57 +173,57 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// Puts a value under a key; the last one counts.
+    /// Inserts a value. The last one for a key wins.
     fn put(
         &mut self,
         key: Key,
         value: Value,
         line: usize,
         map: &mut Map,
-        others: &mut HashMap<String, Key>,
+        non_string_keys: &mut HashMap<String, Key>,
     ) {
         let name = key.name();
-        let is_twice = match &key {
-            // A key that is not text may have the same name. For YAML, it is a different key.
-            Key::Text(_) => map.contains_key(&name) && !others.contains_key(&name),
-            _ => others.get(&name) == Some(&key),
+        let is_duplicate = match &key {
+            // A non-string key may have the same JSON name, but YAML considers it a different key.
+            Key::Text(_) => map.contains_key(&name) && !non_string_keys.contains_key(&name),
+            _ => non_string_keys.get(&name) == Some(&key),
         };
-        if is_twice && self.duplicates.len() < FAULTS_LIMIT {
-            let shown = key.shown();
+        if is_duplicate && self.duplicates.len() < MAX_STRICT_ERRORS {
+            let display = key.display();
             self.duplicates
-                .push(format!("line {line}: key {shown} already set in map"));
+                .push(format!("line {line}: key {display} already set in map"));
         }
         if !matches!(key, Key::Text(_)) {
-            others.insert(name.clone(), key);
+            non_string_keys.insert(name.clone(), key);
         }
         map.insert(name, value);
     }
 
-    /// `<<`: adds what another map has. As in upstream's parser, this overwrites earlier keys.
+    /// Applies a merge key (`<<`). As in upstream's parser, it overwrites earlier keys.
     fn merge(
         &mut self,
         merged: Value,
         line: usize,
         map: &mut Map,
-        others: &mut HashMap<String, Key>,
+        non_string_keys: &mut HashMap<String, Key>,
     ) -> Result<(), String> {
         let maps = match merged {
             Value::Object(_) => vec![merged],
-            // The first of several counts most, so it comes last.
+            // The first map takes precedence, so it is applied last.
             Value::Array(maps) => maps.into_iter().rev().collect(),
             _ => Vec::new(),
         };
         let is_map = !maps.is_empty() && maps.iter().all(Value::is_object);
         if !is_map {
-            let why = "yaml: map merge requires map or sequence of maps as the value";
-            return Err(why.to_owned());
+            let reason = "yaml: map merge requires map or sequence of maps as the value";
+            return Err(reason.to_owned());
         }
-        for one in maps {
-            let Value::Object(members) = one else {
+        for source in maps {
+            let Value::Object(members) = source else {
                 continue;
             };
             for (name, value) in members {
-                self.put(Key::Text(name.into()), value, line, map, others);
+                self.put(Key::Text(name.into()), value, line, map, non_string_keys);
             }
         }
         Ok(())
@@ -234,7 +234,7 @@ impl<'t> Reader<'t> {
             // The parser knows the anchor, but its value is not complete yet.
             return Err("yaml: anchor value contains itself".to_owned());
         };
-        if depth + anchored.depth > DEPTH_LIMIT {
+        if depth + anchored.depth > MAX_DEPTH {
             return Err("yaml: exceeded max depth".to_owned());
         }
         let weight = anchored.weight;
@@ -245,7 +245,7 @@ impl<'t> Reader<'t> {
 
     fn charge(&mut self, weight: usize) -> Result<(), String> {
         self.aliased = self.aliased.saturating_add(weight);
-        if self.aliased > ALIASES_LIMIT {
+        if self.aliased > MAX_ALIAS_WEIGHT {
             return Err("yaml: document contains excessive aliasing".to_owned());
         }
         Ok(())
@@ -253,7 +253,7 @@ impl<'t> Reader<'t> {
 }
 
 impl Key {
-    /// The name that the key has in JSON.
+    /// Returns the key's JSON name.
     fn name(&self) -> String {
         match self {
             Self::Text(text) => text.clone(),
@@ -262,8 +262,8 @@ impl Key {
         }
     }
 
-    /// As upstream prints it.
-    fn shown(&self) -> String {
+    /// Formats the key as upstream does.
+    fn display(&self) -> String {
         match self {
             Self::Text(text) => format!("{text:?}"),
             other => other.name(),
@@ -271,7 +271,7 @@ impl Key {
     }
 }
 
-/// The weight and the depth of a value. `node` has limited the depth, so recursion is safe.
+/// Returns the weight and depth of a value. `node` has bounded the depth, so recursion is safe.
 fn measure(value: &Value) -> (usize, usize) {
     match value {
         Value::Object(map) => {
@@ -307,7 +307,7 @@ fn describe(error: &ScanError) -> String {
     format!("yaml: line {}: {}", error.marker().line(), error.info())
 }
 
-/// What a scalar means.
+/// Resolves a scalar according to its style and tag.
 fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, String> {
     let tag = tag.filter(|tag| tag.is_yaml_core_schema() || is_binary(tag));
     let Some(tag) = tag else {
@@ -324,14 +324,14 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Result<Value, St
         return binary(text);
     }
     let value = plain(text)?;
-    let is_such = match name {
+    let matches_tag = match name {
         "bool" => value.is_boolean(),
         "int" => value.is_i64() || value.is_u64(),
         "float" => value.is_number(),
         "null" => value.is_null(),
         _ => true,
     };
-    if is_such {
+    if matches_tag {
         Ok(value)
     } else {
         Err(format!("yaml: cannot decode !!str `{text}` as a !!{name}"))
@@ -351,7 +351,7 @@ fn binary(text: &str) -> Result<Value, String> {
     }
 }
 
-/// The meaning of text without quotes.
+/// Resolves a plain (unquoted) scalar.
 fn plain(text: &str) -> Result<Value, String> {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => return Ok(Value::Null),
@@ -372,10 +372,10 @@ fn plain(text: &str) -> Result<Value, String> {
         .is_some_and(|first| matches!(first, b'0'..=b'9' | b'+' | b'-' | b'.'));
     if is_number {
         let digits = text.replace('_', "");
-        if let Some(number) = whole(&digits) {
+        if let Some(number) = integer(&digits) {
             return Ok(Value::Number(number));
         }
-        if let Some(number) = fractional(&digits)? {
+        if let Some(number) = float(&digits)? {
             return Ok(Value::Number(number));
         }
     }
@@ -386,8 +386,8 @@ fn not_json(number: &str) -> String {
     format!("json: unsupported value: {number}")
 }
 
-/// A whole number: decimal, or with a prefix as C and Go have them. A zero in front makes it octal.
-fn whole(text: &str) -> Option<Number> {
+/// Parses an integer: decimal, or with a C- or Go-style prefix. A leading zero means octal.
+fn integer(text: &str) -> Option<Number> {
     let (sign, digits) = match text.strip_prefix(['+', '-']) {
         Some(digits) => (&text[..1], digits),
         None => ("", text),
@@ -411,8 +411,8 @@ fn whole(text: &str) -> Option<Number> {
     u64::from_str_radix(digits, radix).ok().map(Number::from)
 }
 
-/// A number with a fraction or an exponent. If its value is whole, JSON gets a whole number.
-fn fractional(text: &str) -> Result<Option<Number>, String> {
+/// Parses a number with a fraction or exponent. An integral value becomes a JSON integer.
+fn float(text: &str) -> Result<Option<Number>, String> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, Some(exponent)),
@@ -420,8 +420,8 @@ fn fractional(text: &str) -> Result<Option<Number>, String> {
     };
     let are_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     let has_mantissa = match mantissa.split_once('.') {
-        Some((before, behind)) => {
-            are_digits(before) && are_digits(behind) && !(before.is_empty() && behind.is_empty())
+        Some((before, after)) => {
+            are_digits(before) && are_digits(after) && !(before.is_empty() && after.is_empty())
         }
         None => are_digits(mantissa) && !mantissa.is_empty(),
     };
@@ -438,13 +438,12 @@ fn fractional(text: &str) -> Result<Option<Number>, String> {
     if value.is_infinite() {
         return Err(not_json(if value > 0.0 { "+Inf" } else { "-Inf" }));
     }
-    /// Whole numbers up to here are exact.
-    const EXACT: f64 = 9_007_199_254_740_992.0;
-    if value.fract() == 0.0 && value.abs() <= EXACT {
-        // Exact, so nothing is cut off.
+    /// Integers up to this magnitude are exactly representable.
+    const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_992.0;
+    if value.fract() == 0.0 && value.abs() <= MAX_SAFE_INTEGER {
         #[expect(
             clippy::cast_possible_truncation,
-            reason = "whole and within the range"
+            reason = "the value is an integer within range"
         )]
         return Ok(Some(Number::from(value as i64)));
     }

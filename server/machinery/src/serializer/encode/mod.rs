@@ -1,3 +1,3 @@
-//! Writes objects in forms other than JSON.
+//! Encoders for formats other than JSON.
 
 pub mod protobuf;

@@ -1,4 +1,4 @@
-//! Small changes of good objects, each with all errors that it leads to.
+//! Table-driven tests: small edits to valid objects, each with the complete list of expected errors.
 
 use std::collections::BTreeMap;
 
@@ -6,37 +6,37 @@ use serde::Deserialize;
 
 use super::*;
 use crate::json::Map;
+use crate::scheme::api_resource::Scheme;
 use crate::scheme::defaulting;
-use crate::scheme::kind::Kinds;
 
 const CASES: &str = include_str!("cases.yaml");
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {
-    /// Values by their places, such as `spec/ports/0/name`; null removes a field or an item.
+    /// Values by path, such as `spec/ports/0/name`. Null removes a field or item.
     set: Map,
-    /// `change` if the object replaces the good one, `status` if only its status does; otherwise it is new.
+    /// `change` for an update, `status` for a status update, or empty for a create.
     #[serde(default)]
     r#as: String,
     errors: Vec<String>,
 }
 
-/// Puts a value at a place. What is on the way there is made if it is missing.
+/// Sets the value at a path, creating missing parents.
 fn put(object: &mut Value, path: &str, value: &Value) {
     let (name, rest) = path.split_once('/').unwrap_or((path, ""));
     let is_removed = rest.is_empty() && value.is_null();
-    let inner = if let Ok(place) = name.parse::<usize>() {
+    let inner = if let Ok(index) = name.parse::<usize>() {
         if !object.is_array() {
             *object = json!([]);
         }
         let items = object.as_array_mut().unwrap();
-        items.resize(items.len().max(place + 1), Value::Null);
+        items.resize(items.len().max(index + 1), Value::Null);
         if is_removed {
-            items.remove(place);
+            items.remove(index);
             return;
         }
-        &mut items[place]
+        &mut items[index]
     } else {
         if !object.is_object() {
             *object = json!({});
@@ -55,39 +55,39 @@ fn put(object: &mut Value, path: &str, value: &Value) {
 }
 
 #[test]
-fn each_wrong_field_has_the_errors_of_upstream() {
+fn invalid_fields_return_upstream_errors() {
     let cases: BTreeMap<String, Vec<Case>> = serde_saphyr::from_str(CASES).unwrap();
-    let mut wrong = Vec::new();
-    for mut good in good_objects() {
-        let version = good["apiVersion"].as_str().unwrap();
+    let mut failures = Vec::new();
+    for mut valid in valid_objects() {
+        let version = valid["apiVersion"].as_str().unwrap();
         let (group, version) = version.split_once('/').unwrap_or(("", version));
-        let name = good["kind"].as_str().unwrap();
-        let Some(kind) = Kinds::builtin().named(group, version, name) else {
+        let name = valid["kind"].as_str().unwrap();
+        let Some(kind) = Scheme::builtin().find_kind(group, version, name) else {
             continue;
         };
-        defaulting::fill(kind, &mut good);
+        defaulting::set_defaults(kind, &mut valid);
         if kind.needs_version {
-            good["metadata"]["resourceVersion"] = json!("1");
+            valid["metadata"]["resourceVersion"] = json!("1");
         }
         let title = match kind.group.as_str() {
             "" => kind.kind.clone(),
             group => format!("{group}/{}", kind.kind),
         };
         for case in cases.get(&title).into_iter().flatten() {
-            let mut object = good.clone();
+            let mut object = valid.clone();
             for (path, value) in &case.set {
                 put(&mut object, path, value);
             }
-            defaulting::fill(kind, &mut object);
+            defaulting::set_defaults(kind, &mut object);
             let errors = match case.r#as.as_str() {
-                "change" => updated(kind, &object, &good, ""),
-                "status" => updated(kind, &object, &good, "status"),
-                _ => created(kind, &object),
+                "change" => validate_update(kind, &object, &valid, ""),
+                "status" => validate_update(kind, &object, &valid, "status"),
+                _ => validate_create(kind, &object),
             };
             if lines(&errors) != case.errors {
-                wrong.push(format!("{title} {case:#?} but {:#?}", lines(&errors)));
+                failures.push(format!("{title} {case:#?} but {:#?}", lines(&errors)));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

@@ -1,4 +1,4 @@
-# Changes of the good objects in mod.rs, by kind, and all errors that each leads to. cases.rs explains the fields.
+# Edits to the valid objects in mod.rs, by kind, each with all expected errors. cases.rs documents the fields.
 Namespace:
   - {set: {spec/finalizers/0: "/x"}, errors: ["spec.finalizers[0]: Invalid value: \"/x\": prefix part must be non-empty"]}
   - {set: {spec/finalizers/0: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.finalizers[0]: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}

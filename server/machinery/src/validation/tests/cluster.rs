@@ -1,11 +1,11 @@
-//! Rules of nodes, roles, scaling and the small kinds.
+//! Validation of nodes, RBAC, autoscalers and other cluster resources.
 
 use super::*;
 use crate::json::json;
 
 #[test]
 fn some_fields_of_a_node_cannot_be_changed() {
-    refuses(
+    assert_create_errors(
         "Node",
         &[(
             "/spec/taints/-",
@@ -16,7 +16,7 @@ fn some_fields_of_a_node_cannot_be_changed() {
            unique by key and effect pair",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "Node",
         &[
             ("/spec/podCIDRs", json!(["10.0.1.0/24"])),
@@ -27,17 +27,17 @@ fn some_fields_of_a_node_cannot_be_changed() {
             "spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid",
         ],
     );
-    let old = good("Node");
+    let old = valid("Node");
     let new = edited("Node", &[("/status/capacity/cpu", json!("-4"))]);
     assert_eq!(
-        lines(&updated(&kind_of(&old), &new, &old, "status")),
+        lines(&validate_update(&kind_of(&old), &new, &old, "status")),
         ["status.capacity.cpu: Invalid value: \"-4\": must be greater than or equal to 0"]
     );
 }
 
 #[test]
 fn roles_need_complete_rules_and_bindings_need_valid_subjects() {
-    refuses(
+    assert_create_errors(
         "Role",
         &[(
             "/rules",
@@ -50,7 +50,7 @@ fn roles_need_complete_rules_and_bindings_need_valid_subjects() {
             "rules[1].resources: Required value: resource rules must supply at least one resource",
         ],
     );
-    refuses(
+    assert_create_errors(
         "ClusterRoleBinding",
         &[
             ("/roleRef/kind", json!("Role")),
@@ -64,7 +64,7 @@ fn roles_need_complete_rules_and_bindings_need_valid_subjects() {
         ],
     );
     let reference = "{\"apiGroup\":\"rbac.authorization.k8s.io\",\"kind\":\"Role\",\"name\":\"x\"}";
-    refuses_change(
+    assert_update_errors(
         "RoleBinding",
         &[("/roleRef/name", json!("x"))],
         &[&format!(
@@ -75,7 +75,7 @@ fn roles_need_complete_rules_and_bindings_need_valid_subjects() {
 
 #[test]
 fn autoscalers_and_disruption_budgets_need_valid_limits() {
-    refuses(
+    assert_create_errors(
         "HorizontalPodAutoscaler",
         &[
             ("/spec/minReplicas", json!(5)),
@@ -89,19 +89,19 @@ fn autoscalers_and_disruption_budgets_need_valid_limits() {
             "spec.metrics[0].resource: Forbidden: must populate the given metric source only",
         ],
     );
-    refuses(
+    assert_create_errors(
         "PodDisruptionBudget",
         &[("/spec/minAvailable", json!("150%"))],
         &["spec.minAvailable: Invalid value: \"150%\": must not be greater than 100%"],
     );
     let object = edited("PodDisruptionBudget", &[("/spec/maxUnavailable", json!(1))]);
-    let found = lines(&created(&kind_of(&object), &object));
+    let found = lines(&validate_create(&kind_of(&object), &object));
     assert!(found[0].ends_with("minAvailable and maxUnavailable cannot be both set"));
 }
 
 #[test]
 fn leases_classes_and_quotas_are_validated() {
-    refuses(
+    assert_create_errors(
         "Lease",
         &[
             ("/spec/leaseDurationSeconds", json!(0)),
@@ -112,27 +112,27 @@ fn leases_classes_and_quotas_are_validated() {
             "spec.leaseTransitions: Invalid value: -1: must be greater than or equal to 0",
         ],
     );
-    refuses(
+    assert_create_errors(
         "RuntimeClass",
         &[("/handler", json!(""))],
         &["handler: Required value"],
     );
-    refuses_change(
+    assert_update_errors(
         "RuntimeClass",
         &[("/handler", json!("kata"))],
         &["handler: Invalid value: \"kata\": field is immutable"],
     );
-    refuses(
+    assert_create_errors(
         "PriorityClass",
         &[("/value", json!(2_000_000_000))],
         &["value: Forbidden: maximum allowed value of a user defined priority is 1000000000"],
     );
-    refuses_change(
+    assert_update_errors(
         "PriorityClass",
         &[("/value", json!(11))],
         &["value: Forbidden: may not be changed in an update."],
     );
-    refuses(
+    assert_create_errors(
         "PriorityClass",
         &[("/metadata/name", json!("system-x"))],
         &[
@@ -140,7 +140,7 @@ fn leases_classes_and_quotas_are_validated() {
            system-x is not a known system priority class",
         ],
     );
-    refuses(
+    assert_create_errors(
         "ResourceQuota",
         &[("/spec/hard", json!({ "pods": "1.5", "x": "1" }))],
         &[
@@ -148,12 +148,12 @@ fn leases_classes_and_quotas_are_validated() {
             "spec.hard[x]: Invalid value: \"x\": must be a standard resource type or fully qualified",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "ResourceQuota",
         &[("/spec/scopes", json!(["NotBestEffort"]))],
         &["spec.scopes: Invalid value: [\"NotBestEffort\"]: field is immutable"],
     );
-    refuses(
+    assert_create_errors(
         "ResourceQuota",
         &[
             (
@@ -164,7 +164,7 @@ fn leases_classes_and_quotas_are_validated() {
         ],
         &["spec.scopes: Invalid value: [\"NotBestEffort\"]: unsupported scope applied to resource"],
     );
-    refuses(
+    assert_create_errors(
         "ResourceQuota",
         &[(
             "/spec/scopes",
@@ -213,9 +213,9 @@ fn leases_classes_and_quotas_are_validated() {
             format!("{at}.scopeName: Invalid value: \"Some\": unsupported scope"),
         ),
     ] {
-        refuses("ResourceQuota", &edits, &[&error]);
+        assert_create_errors("ResourceQuota", &edits, &[&error]);
     }
-    refuses(
+    assert_create_errors(
         "LimitRange",
         &[("/spec/limits/0/min/cpu", json!("3"))],
         &[
@@ -225,7 +225,7 @@ fn leases_classes_and_quotas_are_validated() {
             "spec.limits[0].default[cpu]: Invalid value: \"1\": min value 3 is greater than default value 1",
         ],
     );
-    refuses(
+    assert_create_errors(
         "FlowSchema",
         &[
             ("/spec/matchingPrecedence", json!(0)),
@@ -252,7 +252,7 @@ fn invalid_scopes_of_a_quota_are_reported_once_per_field() {
         ),
     ];
     let quota = edited("ResourceQuota", &edits);
-    let found = created(&kind_of(&quota), &quota);
+    let found = validate_create(&kind_of(&quota), &quota);
     let fields: Vec<&str> = found.iter().map(|error| error.field.as_str()).collect();
     assert_eq!(
         fields,
@@ -262,18 +262,18 @@ fn invalid_scopes_of_a_quota_are_reported_once_per_field() {
 
 #[test]
 fn a_limit_range_may_have_at_most_a_thousand_resources() {
-    let amounts = |count: u32| -> Value {
+    let quantities = |count: u32| -> Value {
         let names = (0..count).map(|number| (format!("example.com/{number}"), json!("1")));
         names.collect()
     };
-    refuses(
+    assert_create_errors(
         "LimitRange",
-        &[("/spec/limits/0/default", amounts(1001))],
+        &[("/spec/limits/0/default", quantities(1001))],
         &["spec.limits[0].default: Too many: must have at most 1000 items"],
     );
-    refuses(
+    assert_create_errors(
         "LimitRange",
-        &[("/spec/limits/0/default", amounts(1000))],
+        &[("/spec/limits/0/default", quantities(1000))],
         &[],
     );
 }

@@ -1,16 +1,16 @@
-//! Rules of events, of both groups.
+//! Validation of events in both API groups.
 
 use super::*;
 use crate::json::json;
 
 #[test]
 fn an_event_is_in_the_namespace_of_its_object() {
-    refuses(
+    assert_create_errors(
         "Event",
         &[("/involvedObject/namespace", json!("m"))],
         &["involvedObject.namespace: Invalid value: \"m\": does not match event.namespace"],
     );
-    refuses(
+    assert_create_errors(
         "Event",
         &[
             ("/involvedObject", json!({})),
@@ -23,13 +23,13 @@ fn an_event_is_in_the_namespace_of_its_object() {
 #[test]
 fn events_of_events_k8s_io_are_checked_strictly_and_change_only_their_series() {
     let group = "events.k8s.io";
-    let good = good_objects()
+    let valid = valid_objects()
         .into_iter()
         .find(|object| object["apiVersion"].as_str().unwrap().starts_with(group))
         .unwrap();
-    let kind = kind_of(&good);
+    let kind = kind_of(&valid);
     let with = |edits: &[(&str, Value)]| {
-        let mut object = good.clone();
+        let mut object = valid.clone();
         for (name, value) in edits {
             object[*name] = value.clone();
         }
@@ -47,8 +47,8 @@ fn events_of_events_k8s_io_are_checked_strictly_and_change_only_their_series() {
         ("deprecatedFirstTimestamp", json!("2025-01-01T00:00:00Z")),
         ("series", json!({ "count": 1 })),
     ]);
-    let found = lines(&created(&kind, &bad));
-    for wanted in [
+    let found = lines(&validate_create(&kind, &bad));
+    for expected in [
         "reportingController: Required value",
         "reportingInstance: Invalid value: \"\": can have at most 128 characters",
         "reason: Required value",
@@ -61,37 +61,37 @@ fn events_of_events_k8s_io_are_checked_strictly_and_change_only_their_series() {
         "series.lastObservedTime: Required value",
     ] {
         assert!(
-            found.iter().any(|line| line == wanted),
-            "{wanted}: {found:?}"
+            found.iter().any(|line| line == expected),
+            "{expected}: {found:?}"
         );
     }
 
     let changed = with(&[("note", json!("other")), ("action", json!("Other"))]);
     assert_eq!(
-        lines(&updated(&kind, &changed, &good, "")),
+        lines(&validate_update(&kind, &changed, &valid, "")),
         [
             "message: Invalid value: \"other\": field is immutable",
             "action: Invalid value: \"Other\": field is immutable",
         ]
     );
     let without = with(&[("note", Value::Null)]);
-    let told = with(&[("note", json!("told"))]);
+    let with_note = with(&[("note", json!("told"))]);
     assert_eq!(
-        lines(&updated(&kind, &without, &told, "")),
+        lines(&validate_update(&kind, &without, &with_note, "")),
         ["message: Invalid value: \"\": field is immutable"]
     );
     let empty = with(&[("series", json!({}))]);
     assert_eq!(
-        lines(&updated(&kind, &empty, &good, "")),
+        lines(&validate_update(&kind, &empty, &valid, "")),
         [
             "series.count: Invalid value: \"\": should be at least 2",
             "series.lastObservedTime: Required value",
         ]
     );
-    let again = json!({ "count": 2, "lastObservedTime": "2025-01-01T00:00:09.000000Z" });
-    let repeated = with(&[("series", again)]);
+    let series_update = json!({ "count": 2, "lastObservedTime": "2025-01-01T00:00:09.000000Z" });
+    let repeated = with(&[("series", series_update)]);
     assert_eq!(
-        lines(&updated(&kind, &repeated, &good, "")),
+        lines(&validate_update(&kind, &repeated, &valid, "")),
         Vec::<String>::new()
     );
 }

@@ -1,11 +1,11 @@
-//! Rules for kinds that extend the API.
+//! Validation of APIServices and webhook configurations.
 
 use super::*;
 use crate::json::json;
 
 #[test]
 fn api_services_need_a_matching_name() {
-    refuses(
+    assert_create_errors(
         "APIService",
         &[("/spec/version", json!("v2"))],
         &[
@@ -21,7 +21,7 @@ fn webhooks_need_a_complete_configuration() {
         "ValidatingWebhookConfiguration",
         "MutatingWebhookConfiguration",
     ] {
-        refuses(
+        assert_create_errors(
             kind,
             &[
                 ("/webhooks/0/name", json!("a.b")),

@@ -1,11 +1,11 @@
-//! Valid objects of each kind with rules, changes that make them invalid, and upstream's errors for these.
+//! Valid fixtures for each validated resource, and helpers that compare the errors for edited fixtures with upstream's.
 
 mod cases;
 mod cluster;
 mod events;
 mod extensions;
-mod mutated;
-mod networks;
+mod fuzz;
+mod networking;
 mod pods;
 mod storage;
 mod workloads;
@@ -13,9 +13,10 @@ mod workloads;
 use super::*;
 use crate::json::{Value, json};
 use crate::meta::status::FieldError;
+use crate::strategy::{validate_create, validate_update};
 
-/// One good object of each kind, as it is after defaults are filled in.
-const GOOD: &str = r#"
+/// One valid, defaulted object of each kind.
+const VALID_OBJECTS: &str = r#"
 - {apiVersion: v1, kind: Namespace, metadata: {name: a}, spec: {finalizers: [kubernetes]}}
 - {apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: "n"}, data: {k: v}, binaryData: {b: AAEC}}
 - {apiVersion: v1, kind: Secret, metadata: {name: a, namespace: "n"}, type: Opaque, data: {k: dg==}}
@@ -261,19 +262,19 @@ const GOOD: &str = r#"
 - {apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: a}, spec: {type: Limited, limited: {}}}
 "#;
 
-fn good_objects() -> Vec<Value> {
-    serde_saphyr::from_str(GOOD).unwrap()
+fn valid_objects() -> Vec<Value> {
+    serde_saphyr::from_str(VALID_OBJECTS).unwrap()
 }
 
-fn good(kind: &str) -> Value {
-    let found = good_objects()
+fn valid(kind: &str) -> Value {
+    let found = valid_objects()
         .into_iter()
         .find(|object| object["kind"] == kind);
-    found.unwrap_or_else(|| panic!("there is a good {kind}"))
+    found.unwrap_or_else(|| panic!("no valid {kind} fixture"))
 }
 
-/// The kind of an object, whether the table of kinds has it or not.
-fn kind_of(object: &Value) -> Kind {
+/// Builds the resource for an object, whether or not it is in the built-in scheme.
+fn kind_of(object: &Value) -> ApiResource {
     let version = object["apiVersion"].as_str().unwrap();
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     let names = match object["kind"].as_str().unwrap() {
@@ -296,9 +297,9 @@ fn lines(errors: &[FieldError]) -> Vec<String> {
         .collect()
 }
 
-/// Puts values at places, such as `/spec/replicas`; null removes a field.
+/// Returns a fixture with values set at JSON pointers such as `/spec/replicas`. Null removes a field.
 fn edited(kind: &str, edits: &[(&str, Value)]) -> Value {
-    let mut object = good(kind);
+    let mut object = valid(kind);
     for (pointer, value) in edits {
         let (parent, name) = pointer.rsplit_once('/').unwrap();
         let parent = object
@@ -315,24 +316,24 @@ fn edited(kind: &str, edits: &[(&str, Value)]) -> Value {
     object
 }
 
-/// A good object with edits is refused for just these reasons.
+/// Asserts that creating the edited fixture yields exactly these errors.
 #[track_caller]
-fn refuses(kind: &str, edits: &[(&str, Value)], wanted: &[&str]) {
+fn assert_create_errors(kind: &str, edits: &[(&str, Value)], expected: &[&str]) {
     let object = edited(kind, edits);
     assert_eq!(
-        lines(&created(&kind_of(&object), &object)),
-        wanted,
+        lines(&validate_create(&kind_of(&object), &object)),
+        expected,
         "{kind}"
     );
 }
 
-/// A change of a good object is refused for just these reasons.
+/// Asserts that updating the fixture with the edits yields exactly these errors.
 #[track_caller]
-fn refuses_change(kind: &str, edits: &[(&str, Value)], wanted: &[&str]) {
-    let (new, old) = (edited(kind, edits), good(kind));
+fn assert_update_errors(kind: &str, edits: &[(&str, Value)], expected: &[&str]) {
+    let (new, old) = (edited(kind, edits), valid(kind));
     assert_eq!(
-        lines(&updated(&kind_of(&old), &new, &old, "")),
-        wanted,
+        lines(&validate_update(&kind_of(&old), &new, &old, "")),
+        expected,
         "{kind}"
     );
 }
@@ -342,28 +343,28 @@ fn a_template_is_checked_only_when_it_changes() {
     let bad = ("/spec/template/spec/containers/0/name", json!("No name"));
     let old = edited("Deployment", std::slice::from_ref(&bad));
     let new = edited("Deployment", &[bad, ("/spec/replicas", json!(7))]);
-    let errors = |old: &Value| updated(&kind_of(old), &new, old, "").len();
-    assert_eq!((errors(&good("Deployment")), errors(&old)), (1, 0));
+    let errors = |old: &Value| validate_update(&kind_of(old), &new, old, "").len();
+    assert_eq!((errors(&valid("Deployment")), errors(&old)), (1, 0));
 }
 
 #[test]
 fn valid_objects_can_be_created_and_updated_without_changes() {
-    for object in good_objects() {
+    for object in valid_objects() {
         let kind = kind_of(&object);
         assert_eq!(
-            lines(&created(&kind, &object)),
+            lines(&validate_create(&kind, &object)),
             Vec::<String>::new(),
             "{}",
             kind.kind
         );
         assert_eq!(
-            lines(&updated(&kind, &object, &object, "")),
+            lines(&validate_update(&kind, &object, &object, "")),
             Vec::<String>::new(),
             "{}",
             kind.kind
         );
         assert_eq!(
-            lines(&updated(&kind, &object, &object, "status")),
+            lines(&validate_update(&kind, &object, &object, "status")),
             Vec::<String>::new(),
             "{}",
             kind.kind
@@ -372,10 +373,10 @@ fn valid_objects_can_be_created_and_updated_without_changes() {
 }
 
 #[test]
-fn good_objects_fit_their_schemas() {
+fn valid_objects_match_their_schemas() {
     // Otherwise, rules might check fields that do not exist.
     fn check(
-        schemas: &crate::scheme::schema::Schemas,
+        schemas: &crate::scheme::schema::Models,
         schema: &crate::scheme::schema::Schema,
         value: &Value,
         path: &str,
@@ -400,11 +401,11 @@ fn good_objects_fit_their_schemas() {
             _ => {}
         }
     }
-    let schemas = crate::scheme::schema::Schemas::builtin();
-    for object in good_objects() {
+    let schemas = crate::scheme::schema::Models::builtin();
+    for object in valid_objects() {
         let kind = kind_of(&object);
-        // Some groups are not among the definitions that ship.
-        if let Some(definition) = schemas.of_kind(&kind.group, &kind.version, &kind.kind) {
+        // Some groups are not in the embedded OpenAPI models.
+        if let Some(definition) = schemas.by_gvk(&kind.group, &kind.version, &kind.kind) {
             check(schemas, schemas.get(definition), &object, &kind.kind);
         }
     }

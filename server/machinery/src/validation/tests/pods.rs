@@ -1,16 +1,16 @@
-//! Rules of pods and their containers.
+//! Validation of pods and containers.
 
 use super::*;
 use crate::json::json;
 
 #[test]
 fn a_pod_needs_containers_with_a_name_and_an_image() {
-    refuses(
+    assert_create_errors(
         "Pod",
         &[("/spec/containers", json!([]))],
         &["spec.containers: Required value"],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[
             ("/spec/containers/0/name", json!("Web")),
@@ -23,12 +23,12 @@ fn a_pod_needs_containers_with_a_name_and_an_image() {
             "spec.containers[0].image: Required value",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[("/spec/initContainers/0/name", json!("web"))],
         &["spec.initContainers[0].name: Duplicate value: \"web\""],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[("/spec/containers/0/image", json!(" a"))],
         &[
@@ -39,12 +39,12 @@ fn a_pod_needs_containers_with_a_name_and_an_image() {
 
 #[test]
 fn containers_may_use_only_volumes_and_claims_of_the_pod() {
-    refuses(
+    assert_create_errors(
         "Pod",
         &[("/spec/containers/0/volumeMounts/0/name", json!("none"))],
         &["spec.containers[0].volumeMounts[0].name: Not found: \"none\""],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/containers/0/volumeMounts/-",
@@ -52,12 +52,12 @@ fn containers_may_use_only_volumes_and_claims_of_the_pod() {
         )],
         &["spec.containers[0].volumeMounts[1].mountPath: Invalid value: \"/etc\": must be unique"],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[("/spec/volumes/1/name", json!("config"))],
         &["spec.volumes[1].name: Duplicate value: \"config\""],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/containers/0/volumeDevices",
@@ -68,7 +68,7 @@ fn containers_may_use_only_volumes_and_claims_of_the_pod() {
            PersistentVolumeClaim or Ephemeral for block mode",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/containers/0/resources/claims",
@@ -83,7 +83,7 @@ fn containers_may_use_only_volumes_and_claims_of_the_pod() {
 
 #[test]
 fn container_fields_accept_only_valid_values() {
-    refuses(
+    assert_create_errors(
         "Pod",
         &[
             (
@@ -107,7 +107,7 @@ fn container_fields_accept_only_valid_values() {
             "spec.containers[0].ports[2].hostPort: Duplicate value: \"ICMP//5\"",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/containers/0/env",
@@ -130,7 +130,7 @@ fn container_fields_accept_only_valid_values() {
              `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[
             ("/spec/containers/0/imagePullPolicy", json!("Sometimes")),
@@ -153,7 +153,7 @@ fn container_fields_accept_only_valid_values() {
             "spec.containers[0].livenessProbe.successThreshold: Invalid value: 2: must be 1",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/initContainers/0/livenessProbe",
@@ -168,7 +168,7 @@ fn container_fields_accept_only_valid_values() {
 
 #[test]
 fn pod_fields_accept_only_valid_values() {
-    refuses(
+    assert_create_errors(
         "Pod",
         &[
             ("/spec/restartPolicy", json!("Often")),
@@ -187,7 +187,7 @@ fn pod_fields_accept_only_valid_values() {
             "spec.hostname: Invalid value: \"a.b\": must not contain dots",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/tolerations",
@@ -202,7 +202,7 @@ fn pod_fields_accept_only_valid_values() {
              \"PreferNoSchedule\", \"NoExecute\"",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[
             (
@@ -229,7 +229,7 @@ fn pod_fields_accept_only_valid_values() {
              \"DoNotSchedule\", \"ScheduleAnyway\"",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Pod",
         &[(
             "/spec/ephemeralContainers",
@@ -241,13 +241,13 @@ fn pod_fields_accept_only_valid_values() {
 
 #[test]
 fn only_a_few_fields_of_a_pod_can_be_changed() {
-    refuses_change(
+    assert_update_errors(
         "Pod",
         &[("/spec/containers/0/image", json!("nginx:2"))],
         &[],
     );
-    refuses_change("Pod", &[("/spec/activeDeadlineSeconds", json!(10))], &[]);
-    refuses_change(
+    assert_update_errors("Pod", &[("/spec/activeDeadlineSeconds", json!(10))], &[]);
+    assert_update_errors(
         "Pod",
         &[(
             "/spec/tolerations/-",
@@ -255,12 +255,12 @@ fn only_a_few_fields_of_a_pod_can_be_changed() {
         )],
         &[],
     );
-    refuses_change(
+    assert_update_errors(
         "Pod",
         &[("/spec/tolerations/0/tolerationSeconds", json!(5))],
         &[],
     );
-    refuses_change(
+    assert_update_errors(
         "Pod",
         &[("/spec/nodeName", json!("node"))],
         &[
@@ -270,19 +270,19 @@ fn only_a_few_fields_of_a_pod_can_be_changed() {
            was previously negative)\n- nodeName: null\n+ nodeName: \"node\"\n",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "Pod",
         &[("/spec/containers/-", json!({ "name": "b", "image": "b" }))],
         &["spec.containers: Forbidden: pod updates may not add or remove containers"],
     );
-    refuses_change(
+    assert_update_errors(
         "Pod",
         &[("/spec/tolerations", Value::Null)],
         &[
             "spec.tolerations: Forbidden: existing toleration can not be modified except its tolerationSeconds",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "Pod",
         &[("/spec/schedulingGates", json!([{ "name": "g" }]))],
         &[
@@ -291,16 +291,19 @@ fn only_a_few_fields_of_a_pod_can_be_changed() {
     );
     let (new, old) = (
         edited("Pod", &[("/spec/nodeName", json!("node"))]),
-        good("Pod"),
+        valid("Pod"),
     );
-    assert!(updated(&kind_of(&old), &new, &old, "binding").is_empty());
+    assert!(validate_update(&kind_of(&old), &new, &old, "binding").is_empty());
     let misnamed = edited("Pod", &[("/spec/nodeName", json!("No Node"))]);
-    assert_eq!(updated(&kind_of(&old), &misnamed, &old, "binding").len(), 1);
+    assert_eq!(
+        validate_update(&kind_of(&old), &misnamed, &old, "binding").len(),
+        1
+    );
     let held = edited(
         "Pod",
         &[("/spec/schedulingGates", json!([{ "name": "g" }]))],
     );
-    assert!(updated(&kind_of(&old), &old, &held, "").is_empty());
+    assert!(validate_update(&kind_of(&old), &old, &held, "").is_empty());
 }
 
 #[test]
@@ -319,7 +322,7 @@ fn errors_do_not_repeat_very_long_claim_names() {
             ),
         ],
     );
-    let found = lines(&created(&kind_of(&object), &object));
+    let found = lines(&validate_create(&kind_of(&object), &object));
     assert_eq!(
         found.last().unwrap().split_once(": ").unwrap().1,
         "Not found: \"other\": must be one of the names in pod.spec.resourceClaims: good"

@@ -1,11 +1,11 @@
-//! Rules for kinds that hold data: config, secrets, volumes and claims.
+//! Validation of ConfigMaps, Secrets, volumes and claims.
 
 use super::*;
 use crate::json::json;
 
 #[test]
 fn config_maps_need_valid_keys_and_have_a_maximum_size() {
-    refuses(
+    assert_create_errors(
         "ConfigMap",
         &[("/data", json!({ "b": "x", "..": "y" }))],
         &[
@@ -13,7 +13,7 @@ fn config_maps_need_valid_keys_and_have_a_maximum_size() {
             "data[b]: Invalid value: \"b\": duplicate of key present in binaryData",
         ],
     );
-    refuses(
+    assert_create_errors(
         "ConfigMap",
         &[("/data", json!({ "k": "x".repeat(1 << 20) }))],
         &["[]: Too long: may not be more than 1048576 bytes"],
@@ -21,7 +21,7 @@ fn config_maps_need_valid_keys_and_have_a_maximum_size() {
     let old = edited("ConfigMap", &[("/immutable", json!(true))]);
     let new = edited("ConfigMap", &[("/data/k", json!("w"))]);
     assert_eq!(
-        lines(&updated(&kind_of(&old), &new, &old, "")),
+        lines(&validate_update(&kind_of(&old), &new, &old, "")),
         [
             "immutable: Forbidden: field is immutable when `immutable` is set",
             "data: Forbidden: field is immutable when `immutable` is set",
@@ -31,7 +31,9 @@ fn config_maps_need_valid_keys_and_have_a_maximum_size() {
 
 #[test]
 fn secrets_need_the_keys_of_their_type() {
-    let typed = |kind: &str, wanted: &[&str]| refuses("Secret", &[("/type", json!(kind))], wanted);
+    let typed = |kind: &str, expected: &[&str]| {
+        assert_create_errors("Secret", &[("/type", json!(kind))], expected)
+    };
     typed(
         "kubernetes.io/tls",
         &[
@@ -58,7 +60,7 @@ fn secrets_need_the_keys_of_their_type() {
         "kubernetes.io/service-account-token",
         &["metadata.annotations[kubernetes.io/service-account.name]: Required value"],
     );
-    refuses(
+    assert_create_errors(
         "Secret",
         &[
             ("/type", json!("kubernetes.io/dockercfg")),
@@ -69,7 +71,7 @@ fn secrets_need_the_keys_of_their_type() {
            type map[string]interface {}",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "Secret",
         &[("/type", json!("mine"))],
         &["type: Invalid value: \"mine\": field is immutable"],
@@ -78,7 +80,7 @@ fn secrets_need_the_keys_of_their_type() {
 
 #[test]
 fn a_persistent_volume_needs_a_source_that_never_changes() {
-    refuses(
+    assert_create_errors(
         "PersistentVolume",
         &[
             ("/spec/accessModes", json!([])),
@@ -92,7 +94,7 @@ fn a_persistent_volume_needs_a_source_that_never_changes() {
             "spec: Required value: must specify a volume type",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "PersistentVolume",
         &[("/spec/hostPath/path", json!("/other"))],
         &[
@@ -104,7 +106,7 @@ fn a_persistent_volume_needs_a_source_that_never_changes() {
 
 #[test]
 fn the_size_of_a_claim_can_only_grow() {
-    refuses(
+    assert_create_errors(
         "PersistentVolumeClaim",
         &[
             ("/spec/accessModes", json!(["Sometimes"])),
@@ -116,17 +118,17 @@ fn the_size_of_a_claim_can_only_grow() {
             "spec.resources[storage]: Required value",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "PersistentVolumeClaim",
         &[("/spec/resources/requests/storage", json!("3Gi"))],
         &[],
     );
-    refuses_change(
+    assert_update_errors(
         "PersistentVolumeClaim",
         &[("/spec/resources/requests/storage", json!("1Gi"))],
         &["spec.resources.requests.storage: Forbidden: field can not be less than status.capacity"],
     );
-    refuses_change(
+    assert_update_errors(
         "PersistentVolumeClaim",
         &[("/spec/accessModes", json!(["ReadOnlyMany"]))],
         &[
@@ -134,7 +136,7 @@ fn the_size_of_a_claim_can_only_grow() {
            bound claims\n- accessModes: [\"ReadWriteOnce\"]\n+ accessModes: [\"ReadOnlyMany\"]\n",
         ],
     );
-    refuses_change(
+    assert_update_errors(
         "StorageClass",
         &[
             ("/parameters/a", json!("c")),
@@ -145,7 +147,7 @@ fn the_size_of_a_claim_can_only_grow() {
             "parameters: Forbidden: updates to parameters are forbidden.",
         ],
     );
-    refuses(
+    assert_create_errors(
         "StorageClass",
         &[("/provisioner", Value::Null)],
         &["provisioner: Required value"],

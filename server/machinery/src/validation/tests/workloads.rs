@@ -1,4 +1,4 @@
-//! Rules for kinds that make pods: sets, deployments, jobs.
+//! Validation of workload resources.
 
 use super::*;
 use crate::json::json;
@@ -6,7 +6,7 @@ use crate::json::json;
 #[test]
 fn the_selector_of_a_workload_must_match_its_template() {
     for kind in ["Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"] {
-        refuses(
+        assert_create_errors(
             kind,
             &[("/spec/template/metadata/labels", json!({ "app": "db" }))],
             &[
@@ -16,7 +16,7 @@ fn the_selector_of_a_workload_must_match_its_template() {
         );
         // A missing selector selects nothing. The order of the two errors depends on the kind.
         let object = edited(kind, &[("/spec/selector", Value::Null)]);
-        let mut found = lines(&created(&kind_of(&object), &object));
+        let mut found = lines(&validate_create(&kind_of(&object), &object));
         found.sort();
         assert_eq!(
             found,
@@ -26,7 +26,7 @@ fn the_selector_of_a_workload_must_match_its_template() {
                  `labels`",
             ]
         );
-        refuses(
+        assert_create_errors(
             kind,
             &[("/spec/template/spec/restartPolicy", json!("Never"))],
             &[
@@ -34,7 +34,7 @@ fn the_selector_of_a_workload_must_match_its_template() {
             ],
         );
     }
-    refuses(
+    assert_create_errors(
         "Deployment",
         &[("/spec/selector", json!({}))],
         &["spec.selector: Invalid value: {}: empty selector is invalid for deployment"],
@@ -43,7 +43,7 @@ fn the_selector_of_a_workload_must_match_its_template() {
 
 #[test]
 fn errors_of_a_deployment_come_in_order() {
-    refuses(
+    assert_create_errors(
         "Deployment",
         &[
             ("/spec/replicas", json!(-1)),
@@ -64,7 +64,7 @@ fn errors_of_a_deployment_come_in_order() {
             "spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Deployment",
         &[("/spec/strategy/type", json!("Recreate"))],
         &[
@@ -80,11 +80,11 @@ fn the_selector_of_a_workload_cannot_be_changed() {
         ("/spec/template/metadata/labels", json!({ "app": "db" })),
     ];
     for kind in ["Deployment", "ReplicaSet", "DaemonSet"] {
-        let wanted =
+        let expected =
             "spec.selector: Invalid value: {\"matchLabels\":{\"app\":\"db\"}}: field is immutable";
-        refuses_change(kind, &edits, &[wanted]);
+        assert_update_errors(kind, &edits, &[expected]);
     }
-    refuses_change(
+    assert_update_errors(
         "StatefulSet",
         &[
             ("/spec/serviceName", json!("t")),
@@ -100,14 +100,14 @@ fn the_selector_of_a_workload_cannot_be_changed() {
 
 #[test]
 fn update_strategies_of_daemon_sets_and_stateful_sets_are_checked() {
-    refuses(
+    assert_create_errors(
         "DaemonSet",
         &[("/spec/updateStrategy/rollingUpdate/maxSurge", json!(1))],
         &[
             "spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: 1: may not be set when maxUnavailable is non-zero",
         ],
     );
-    refuses(
+    assert_create_errors(
         "StatefulSet",
         &[
             ("/spec/podManagementPolicy", json!("Wild")),
@@ -118,7 +118,7 @@ fn update_strategies_of_daemon_sets_and_stateful_sets_are_checked() {
             "spec.updateStrategy.rollingUpdate.partition: Invalid value: -1: must be greater than or equal to 0",
         ],
     );
-    refuses(
+    assert_create_errors(
         "ControllerRevision",
         &[("/data", Value::Null)],
         &["data: Required value: data is mandatory"],
@@ -127,7 +127,7 @@ fn update_strategies_of_daemon_sets_and_stateful_sets_are_checked() {
 
 #[test]
 fn a_status_cannot_have_more_ready_replicas_than_replicas() {
-    let old = good("Deployment");
+    let old = valid("Deployment");
     let new = edited(
         "Deployment",
         &[(
@@ -136,7 +136,7 @@ fn a_status_cannot_have_more_ready_replicas_than_replicas() {
         )],
     );
     assert_eq!(
-        lines(&updated(&kind_of(&old), &new, &old, "status")),
+        lines(&validate_update(&kind_of(&old), &new, &old, "status")),
         [
             "status.updatedReplicas: Invalid value: -1: must be greater than or equal to 0",
             "status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas",
@@ -145,8 +145,8 @@ fn a_status_cannot_have_more_ready_replicas_than_replicas() {
 }
 
 #[test]
-fn a_job_needs_pods_that_end_and_keeps_its_template() {
-    refuses(
+fn job_requires_a_terminating_restart_policy_and_an_immutable_template() {
+    assert_create_errors(
         "Job",
         &[
             ("/spec/template/spec/restartPolicy", json!("Always")),
@@ -157,7 +157,7 @@ fn a_job_needs_pods_that_end_and_keeps_its_template() {
             "spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\"",
         ],
     );
-    refuses(
+    assert_create_errors(
         "Job",
         &[
             ("/spec/completionMode", json!("Indexed")),
@@ -169,14 +169,14 @@ fn a_job_needs_pods_that_end_and_keeps_its_template() {
         "Job",
         &[("/spec/template/spec/containers/0/image", json!("b"))],
     );
-    let old = good("Job");
-    let found = lines(&updated(&kind_of(&old), &new, &old, ""));
+    let old = valid("Job");
+    let found = lines(&validate_update(&kind_of(&old), &new, &old, ""));
     assert_eq!(found.len(), 1);
     assert!(
         found[0].starts_with("spec.template: Invalid value: {")
             && found[0].ends_with(": field is immutable")
     );
-    refuses_change(
+    assert_update_errors(
         "Job",
         &[("/spec/completions", json!(2))],
         &["spec.completions: Invalid value: 2: field is immutable"],
@@ -186,12 +186,12 @@ fn a_job_needs_pods_that_end_and_keeps_its_template() {
         "Job",
         &[("/spec/template/spec/nodeSelector", json!({ "a": "b" }))],
     );
-    assert!(updated(&kind_of(&old), &new, &waiting, "").is_empty());
+    assert!(validate_update(&kind_of(&old), &new, &waiting, "").is_empty());
 }
 
 #[test]
 fn a_cron_job_needs_a_valid_schedule_and_a_short_name() {
-    refuses(
+    assert_create_errors(
         "CronJob",
         &[
             ("/spec/schedule", json!("* * *")),
@@ -202,7 +202,7 @@ fn a_cron_job_needs_a_valid_schedule_and_a_short_name() {
             "spec.schedule: Invalid value: \"* * *\": expected exactly 5 fields, found 3: [* * *]",
         ],
     );
-    refuses(
+    assert_create_errors(
         "CronJob",
         &[
             ("/spec/schedule", json!("TZ=UTC * * * * *")),
@@ -217,7 +217,7 @@ fn a_cron_job_needs_a_valid_schedule_and_a_short_name() {
             ),
         ],
     );
-    refuses(
+    assert_create_errors(
         "CronJob",
         &[("/spec/timeZone", json!("Local"))],
         &[

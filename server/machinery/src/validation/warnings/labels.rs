@@ -1,8 +1,8 @@
-//! Warnings about deprecated labels of nodes, wherever nodes are selected.
+//! Warnings about deprecated node labels in node selectors.
 
-use crate::validation::{Place, Report, label_value};
+use crate::validation::{ErrorList, Field, label_value};
 
-/// Why a label of nodes should not be used.
+/// Returns the deprecation message for a node label.
 fn deprecated(label: &str) -> Option<&'static str> {
     Some(match label {
         "app.kubernetes.io/created-by" => "deprecated since v1.9",
@@ -25,51 +25,51 @@ fn deprecated(label: &str) -> Option<&'static str> {
     })
 }
 
-/// Labels that nodes must have.
-pub(crate) fn check(labels: &Place<'_>, report: &mut Report) {
-    check_all(labels, |label| labels.key(label).path, report);
+/// Warns about deprecated labels in a node selector.
+pub(crate) fn check(labels: &Field<'_>, errs: &mut ErrorList) {
+    check_all(labels, |label| labels.key(label).path, errs);
 }
 
-/// The same where upstream writes the place of a label with a dot.
-pub(crate) fn check_topology(labels: &Place<'_>, report: &mut Report) {
-    check_all(labels, |label| format!("{}.{label}", labels.path), report);
+/// Like [`check`], where upstream appends the label to the path with a dot.
+pub(crate) fn check_topology(labels: &Field<'_>, errs: &mut ErrorList) {
+    check_all(labels, |label| format!("{}.{label}", labels.path), errs);
 }
 
-/// The same where upstream does not say which label it is.
-pub(crate) fn check_runtime(labels: &Place<'_>, report: &mut Report) {
-    check_all(labels, |_| labels.path.clone(), report);
+/// Like [`check`], where upstream omits the label from the path.
+pub(crate) fn check_runtime(labels: &Field<'_>, errs: &mut ErrorList) {
+    check_all(labels, |_| labels.path.clone(), errs);
 }
 
-fn check_all(labels: &Place<'_>, shown: impl Fn(&str) -> String, report: &mut Report) {
+fn check_all(labels: &Field<'_>, displayed: impl Fn(&str) -> String, errs: &mut ErrorList) {
     for (label, _) in labels.entries() {
-        if let Some(why) = deprecated(label) {
-            report.warn(format!("{}: {why}", shown(label)));
+        if let Some(reason) = deprecated(label) {
+            errs.warn(format!("{}: {reason}", displayed(label)));
         }
     }
 }
 
-/// The name of a label.
-pub(crate) fn check_key(key: &Place<'_>, report: &mut Report) {
-    if let Some(why) = deprecated(key.text()) {
-        report.warn(format!("{}: {why}", key.path));
+/// Warns about a deprecated label key.
+pub(crate) fn check_key(key: &Field<'_>, errs: &mut ErrorList) {
+    if let Some(reason) = deprecated(key.as_str()) {
+        errs.warn(format!("{}: {reason}", key.path));
     }
 }
 
-/// The same in a sentence.
-pub(crate) fn check_named(key: &Place<'_>, report: &mut Report) {
-    if let Some(why) = deprecated(key.text()) {
-        report.warn(format!("{}: {} is {why}", key.path, key.text()));
+/// Like [`check_key`], but repeats the key in the message.
+pub(crate) fn check_named(key: &Field<'_>, errs: &mut ErrorList) {
+    if let Some(reason) = deprecated(key.as_str()) {
+        errs.warn(format!("{}: {} is {reason}", key.path, key.as_str()));
     }
 }
 
-/// A term that nodes should fit: here, the form of its values was not checked before.
-pub(crate) fn check_term(term: &Place<'_>, report: &mut Report) {
+/// Warns about a preferred node selector term, whose values validation does not check.
+pub(crate) fn check_term(term: &Field<'_>, errs: &mut ErrorList) {
     for expression in term.at("matchExpressions").items() {
-        check_named(&expression.at("key"), report);
+        check_named(&expression.at("key"), errs);
         for value in expression.at("values").items() {
-            for error in label_value(value.text()) {
-                let text = value.text();
-                report.warn(format!("{}: {text} is invalid, {error}", value.path));
+            for error in label_value(value.as_str()) {
+                let raw = value.as_str();
+                errs.warn(format!("{}: {raw} is invalid, {error}", value.path));
             }
         }
     }

@@ -1,6 +1,6 @@
-//! Warnings for the client about a request that is carried out, in kube-apiserver's words and order. Where upstream has
-//! the random order of a Go map, these are in the order of the keys. `data/warnings.yaml` says what is looked at; this
-//! module and those below it have the checks that are code.
+//! Warnings for requests that succeed, with kube-apiserver's messages and order. Where upstream iterates over a Go map
+//! in random order, these are sorted by key. The rules are in `data/warnings.yaml`; this module and its submodules
+//! implement the checks that they name.
 
 pub(crate) mod labels;
 pub(crate) mod network;
@@ -10,13 +10,13 @@ mod tests;
 
 use std::collections::HashSet;
 
-use super::{Place, Report, name_errors, qualified, rows};
+use super::{ErrorList, Field, name_errors, qualified, rules};
 use crate::json::Value;
 use crate::resource::quantity::Quantity;
-use crate::scheme::kind::{Kind, NameRule};
+use crate::scheme::api_resource::{ApiResource, NameRule};
 
-/// Kinds that webhooks are not asked about, by group and plural.
-const WITHOUT_WEBHOOKS: [(&str, &str); 6] = [
+/// The resources, by group and name, that are never sent to admission webhooks.
+const EXCLUDED_FROM_WEBHOOKS: [(&str, &str); 6] = [
     ("authentication.k8s.io", "selfsubjectreviews"),
     ("authentication.k8s.io", "tokenreviews"),
     ("authorization.k8s.io", "localsubjectaccessreviews"),
@@ -25,33 +25,33 @@ const WITHOUT_WEBHOOKS: [(&str, &str); 6] = [
     ("authorization.k8s.io", "subjectaccessreviews"),
 ];
 
-/// The warnings about a new object, or about one that replaces an old one. Defaults must be filled in already. Warnings
-/// about deprecated kinds are in [`Kind::deprecated`].
-pub fn warnings(kind: &Kind, object: &Value, old: Option<&Value>) -> Vec<String> {
-    let (new, old) = (Place::whole(object), old.map(Place::whole));
-    let mut report = Report::default();
-    if kind.schema.is_none() {
-        check_finalizers(&new, old.as_ref(), &mut report);
-    } else if is_due(kind, &new, old.as_ref()) {
-        let name = format!("{} warnings", rows::name_of(kind));
-        rows::check_object(&name, &new, old.as_ref(), &mut report);
+/// Returns the warnings for a create or update of a defaulted object. Warnings about deprecated resources are in
+/// [`ApiResource::deprecated`].
+pub fn warnings(resource: &ApiResource, object: &Value, old: Option<&Value>) -> Vec<String> {
+    let (new, old) = (Field::root(object), old.map(Field::root));
+    let mut errs = ErrorList::default();
+    if resource.schema.is_none() {
+        check_finalizers(&new, old.as_ref(), &mut errs);
+    } else if should_warn(resource, &new, old.as_ref()) {
+        let name = format!("{} warnings", rules::rule_set_name(resource));
+        rules::check_object(&name, &new, old.as_ref(), &mut errs);
     }
-    report.warnings
+    errs.warnings
 }
 
-/// The same where only the status is written.
-pub fn status_warnings(kind: &Kind, object: &Value) -> Vec<String> {
-    let mut report = Report::default();
-    let name = format!("{} status warnings", rows::name_of(kind));
-    rows::check_object(&name, &Place::whole(object), None, &mut report);
-    report.warnings
+/// Returns the warnings for a status update.
+pub fn status_warnings(resource: &ApiResource, object: &Value) -> Vec<String> {
+    let mut errs = ErrorList::default();
+    let name = format!("{} status warnings", rules::rule_set_name(resource));
+    rules::check_object(&name, &Field::root(object), None, &mut errs);
+    errs.warnings
 }
 
-/// Whether there may be warnings. Upstream does not repeat some of them if what they are about stays.
-fn is_due(kind: &Kind, new: &Place<'_>, old: Option<&Place<'_>>) -> bool {
+/// Returns whether warnings apply. On update, upstream skips some of them if the relevant fields are unchanged.
+fn should_warn(resource: &ApiResource, new: &Field<'_>, old: Option<&Field<'_>>) -> bool {
     let Some(old) = old else { return true };
     let is_changed = |field: &str| new.at(field).value != old.at(field).value;
-    match (kind.group.as_str(), kind.kind.as_str()) {
+    match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Pod" | "ResourceQuota") | ("networking.k8s.io", "Ingress") => false,
         ("", "PodTemplate") => is_changed("template"),
         ("", "ReplicationController") | ("apps", "ReplicaSet") | ("batch", "Job") => {
@@ -65,11 +65,11 @@ fn is_due(kind: &Kind, new: &Place<'_>, old: Option<&Place<'_>>) -> bool {
     }
 }
 
-/// The name of a new kind that makes pods.
-pub(crate) fn check_name(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    let errors = name_errors(NameRule::Label, new.at("metadata.name").text());
+/// Warns if the name of a new workload is not a DNS label.
+pub(crate) fn check_name(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let errors = name_errors(NameRule::Label, new.at("metadata.name").as_str());
     if old.is_none() && !errors.is_empty() {
-        report.warn(format!(
+        errs.warn(format!(
             "metadata.name: this is used in Pod names and hostnames, which can result in surprising \
              behavior; a DNS label is recommended: [{}]",
             errors.join(" ")
@@ -77,18 +77,18 @@ pub(crate) fn check_name(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut 
     }
 }
 
-/// For a changed replication controller, upstream checks the old template.
-pub(crate) fn check_former(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Warns about a ReplicationController's template. On update, upstream checks the old template.
+pub(crate) fn check_old_template(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let template = old.unwrap_or(new).at("spec.template");
-    rows::check("PodTemplateSpec warnings", &template, report);
+    rules::check("PodTemplateSpec warnings", &template, errs);
 }
 
-/// The number of pods of a job.
-pub(crate) fn check_job(spec: &Place<'_>, report: &mut Report) {
-    let number = |field: &str| spec.at(field).number().unwrap_or_default();
-    let is_indexed = spec.at("completionMode").text() == "Indexed";
+/// Warns about very large indexed jobs.
+pub(crate) fn check_job(spec: &Field<'_>, errs: &mut ErrorList) {
+    let number = |field: &str| spec.at(field).as_i64().unwrap_or_default();
+    let is_indexed = spec.at("completionMode").as_str() == "Indexed";
     if is_indexed && number("completions") > 100_000 && number("parallelism") > 10_000 {
-        report.warn(format!(
+        errs.warn(format!(
             "{}: In Indexed Jobs with a number of completions higher than 10^5 and a parallelism higher than \
              10^4, Kubernetes might not be able to track completedIndexes when a big number of indexes fail",
             spec.path
@@ -96,55 +96,59 @@ pub(crate) fn check_job(spec: &Place<'_>, report: &mut Report) {
     }
 }
 
-/// Schedules with a time zone, and the jobs that are made.
-pub(crate) fn check_cron_job(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Warns about the job template, and about a time zone in the schedule.
+pub(crate) fn check_cron_job(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     if old.is_none_or(|old| old.at("spec").value != new.at("spec").value) {
-        check_name(new, old, report);
+        check_name(new, old, errs);
         let spec = new.at("spec.jobTemplate.spec");
-        rows::check("JobSpec warnings", &spec, report);
+        rules::check("JobSpec warnings", &spec, errs);
     }
-    if old.is_some() && new.at("spec.schedule").text().contains("TZ") {
-        report.warn(
+    if old.is_some() && new.at("spec.schedule").as_str().contains("TZ") {
+        errs.warn(
             "cannot use TZ or CRON_TZ in spec.spec.schedule, use timeZone instead, see \
              https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details",
         );
     }
 }
 
-/// The templates of a StatefulSet.
-pub(crate) fn check_stateful_set(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Warns about the pod and claim templates of a StatefulSet.
+pub(crate) fn check_stateful_set(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     if old.is_none_or(|old| old.at("spec").value != new.at("spec").value) {
-        rows::check("PodTemplateSpec warnings", &new.at("spec.template"), report);
+        rules::check("PodTemplateSpec warnings", &new.at("spec.template"), errs);
     }
     for claim in new.at("spec.volumeClaimTemplates").items() {
-        // Upstream writes this field differently for an update.
+        // Upstream capitalizes this field on update.
         let name = if old.is_some() { "Spec" } else { "spec" };
-        let spec = claim.at("spec").called(format!("{}.{name}", claim.path));
-        rows::check("PersistentVolumeClaimSpec warnings", &spec, report);
+        let spec = claim.at("spec").with_path(format!("{}.{name}", claim.path));
+        rules::check("PersistentVolumeClaimSpec warnings", &spec, errs);
     }
 }
 
-/// Accounts that newly say which secrets may be mounted.
-pub(crate) fn check_account(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    let has = |account: &Place<'_>| {
+/// Warns if the `enforce-mountable-secrets` annotation is added.
+pub(crate) fn check_service_account(
+    new: &Field<'_>,
+    old: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
+    let has = |account: &Field<'_>| {
         let annotations = account.at("metadata.annotations");
         let annotation = annotations.key("kubernetes.io/enforce-mountable-secrets");
-        annotation.is_there()
+        annotation.is_set()
     };
     if has(new) && !old.is_some_and(has) {
-        report.warn(
+        errs.warn(
             "metadata.annotations[kubernetes.io/enforce-mountable-secrets]: deprecated in v1.32+; prefer \
              separate namespaces to isolate access to mounted secrets",
         );
     }
 }
 
-/// Pod Security admission is not implemented, so its labels protect nothing.
-pub(crate) fn check_pod_security(labels: &Place<'_>, report: &mut Report) {
+/// Warns that Pod Security labels have no effect, because Pod Security admission is not implemented.
+pub(crate) fn check_pod_security(labels: &Field<'_>, errs: &mut ErrorList) {
     for mode in ["enforce", "audit", "warn"] {
         let label = labels.key(&format!("pod-security.kubernetes.io/{mode}"));
-        if label.is_there() && label.text() != "privileged" {
-            report.warn(format!(
+        if label.is_set() && label.as_str() != "privileged" {
+            errs.warn(format!(
                 "{}: has no effect: Holdfast does not implement Pod Security admission, and accepts privileged pods in this namespace",
                 label.path
             ));
@@ -152,45 +156,45 @@ pub(crate) fn check_pod_security(labels: &Place<'_>, report: &mut Report) {
     }
 }
 
-/// Requests that are limited to more than limits are.
-pub(crate) fn check_quota(hard: &Place<'_>, report: &mut Report) {
-    let amount = |name: &str| Quantity::of(hard.key(name).value).ok();
+/// Warns if a quota for requests exceeds the one for limits.
+pub(crate) fn check_quota(hard: &Field<'_>, errs: &mut ErrorList) {
+    let quantity = |name: &str| Quantity::from_value(hard.key(name).value).ok();
     for name in ["cpu", "memory", "storage", "ephemeral-storage"] {
-        let (of_requests, of_limits) = (format!("requests.{name}"), format!("limits.{name}"));
-        let requests = match (amount(&of_requests), name) {
-            (Some(requests), _) => Some((of_requests.as_str(), requests)),
-            (None, "cpu" | "memory") => amount(name).map(|requests| (name, requests)),
+        let (requests_name, limits_name) = (format!("requests.{name}"), format!("limits.{name}"));
+        let requests = match (quantity(&requests_name), name) {
+            (Some(requests), _) => Some((requests_name.as_str(), requests)),
+            (None, "cpu" | "memory") => quantity(name).map(|requests| (name, requests)),
             (None, _) => None,
         };
-        if let (Some((shown, requests)), Some(limits)) = (requests, amount(&of_limits))
+        if let (Some((displayed, requests)), Some(limits)) = (requests, quantity(&limits_name))
             && requests > limits
         {
-            report.warn(format!(
-                "ResourceQuota {shown} ({requests}) should be less than {of_limits} ({limits})"
+            errs.warn(format!(
+                "ResourceQuota {displayed} ({requests}) should be less than {limits_name} ({limits})"
             ));
         }
     }
 }
 
-/// Checks that there are a certificate and a key, but not that they belong together.
-pub(crate) fn check_certificate(data: &Place<'_>, report: &mut Report) {
+/// Warns if the certificate or key contains no PEM data. Does not check that they match.
+pub(crate) fn check_certificate(data: &Field<'_>, errs: &mut ErrorList) {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
 
     for (key, what) in [("tls.crt", "certificate"), ("tls.key", "key")] {
-        let bytes = STANDARD.decode(data.key(key).text());
+        let bytes = STANDARD.decode(data.key(key).as_str());
         let begin = b"-----BEGIN";
         if !bytes.is_ok_and(|bytes| bytes.windows(begin.len()).any(|part| part == begin)) {
-            report.warn(format!("tls: failed to find any PEM data in {what} input"));
+            errs.warn(format!("tls: failed to find any PEM data in {what} input"));
             return;
         }
     }
 }
 
-/// Policies and webhooks.
-pub(crate) fn check_admission(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    if old.is_some() && new.at("metadata.name").text().ends_with(".static.k8s.io") {
-        report.warn(
+/// Warns about admission policies and webhook configurations.
+pub(crate) fn check_admission(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    if old.is_some() && new.at("metadata.name").as_str().ends_with(".static.k8s.io") {
+        errs.warn(
             "metadata.name: names ending with \".static.k8s.io\" are reserved for static manifest-based \
              configurations and cannot be managed via the API"
         );
@@ -200,22 +204,25 @@ pub(crate) fn check_admission(new: &Place<'_>, old: Option<&Place<'_>>, report: 
         .items()
         .flat_map(|webhook| webhook.at("rules").items());
     for rule in rules {
-        let (groups, plurals) = (rule.at("apiGroups").texts(), rule.at("resources").texts());
+        let (groups, plurals) = (
+            rule.at("apiGroups").strings(),
+            rule.at("resources").strings(),
+        );
         if groups.contains(&"*") || plurals.contains(&"*") {
             continue;
         }
-        // Find those of the few kinds that the rule names, in the order of the rule.
-        let place = |list: &[&str], name: &str| list.iter().position(|one| *one == name);
-        let mut named: Vec<_> = WITHOUT_WEBHOOKS
+        // Find the excluded resources that the rule names, in the rule's order.
+        let position = |list: &[&str], name: &str| list.iter().position(|one| *one == name);
+        let mut named: Vec<_> = EXCLUDED_FROM_WEBHOOKS
             .iter()
             .filter_map(|(group, plural)| {
-                let places = (place(&groups, group)?, place(&plurals, plural)?);
-                Some((places, group, plural))
+                let positions = (position(&groups, group)?, position(&plurals, plural)?);
+                Some((positions, group, plural))
             })
             .collect();
         named.sort_unstable();
         for (_, group, plural) in named {
-            report.warn(format!(
+            errs.warn(format!(
                 "{}: {plural}.{group} is excluded from admission webhooks; this rule will have no effect",
                 rule.path
             ));
@@ -223,18 +230,18 @@ pub(crate) fn check_admission(new: &Place<'_>, old: Option<&Place<'_>>, report: 
     }
 }
 
-/// New finalizers of custom objects should name their domain.
-fn check_finalizers(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
+/// Warns about new finalizers on custom resources that are not domain-qualified.
+fn check_finalizers(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let finalizers = new.at("metadata.finalizers");
-    let before = old.map(|old| old.at("metadata.finalizers").texts());
+    let before = old.map(|old| old.at("metadata.finalizers").strings());
     let before: HashSet<&str> = before.into_iter().flatten().collect();
-    let mut added = finalizers.texts();
+    let mut added = finalizers.strings();
     added.retain(|name| !before.contains(name));
     added.sort_unstable();
     added.dedup();
     for name in added {
         for error in qualified(name) {
-            report.warn(format!("{}: {name:?}: {error}", finalizers.path));
+            errs.warn(format!("{}: {name:?}: {error}", finalizers.path));
         }
         let standard = ["foregroundDeletion", "kubernetes", "orphan"];
         if !name.contains('/') && !standard.contains(&name) {
@@ -243,7 +250,7 @@ fn check_finalizers(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Repor
             } else {
                 ""
             };
-            report.warn(format!(
+            errs.warn(format!(
                 "{}: {name:?}: prefer a domain-qualified finalizer name{path} to avoid accidental conflicts \
                  with other finalizer writers",
                 finalizers.path
@@ -252,25 +259,25 @@ fn check_finalizers(new: &Place<'_>, old: Option<&Place<'_>>, report: &mut Repor
     }
 }
 
-/// Names of drivers with capital letters.
-pub(crate) fn check_driver(driver: &Place<'_>, report: &mut Report) {
-    let name = driver.text();
+/// Warns about uppercase letters in a driver name.
+pub(crate) fn check_driver(driver: &Field<'_>, errs: &mut ErrorList) {
+    let name = driver.as_str();
     if name != name.to_lowercase() {
-        report.warn(format!(
+        errs.warn(format!(
             "{}: driver names should be lowercase; {name:?} contains uppercase characters",
             driver.path
         ));
     }
 }
 
-/// An amount of bytes must be whole.
-pub(crate) fn check_bytes(place: &Place<'_>, report: &mut Report) {
-    if let Ok(amount) = Quantity::of(place.value)
-        && amount.millis() % 1000 != 0
+/// Warns about a fractional number of bytes.
+pub(crate) fn check_bytes(field: &Field<'_>, errs: &mut ErrorList) {
+    if let Ok(quantity) = Quantity::from_value(field.value)
+        && quantity.millis() % 1000 != 0
     {
-        report.warn(format!(
-            "{}: fractional byte value \"{amount}\" is invalid, must be an integer",
-            place.path
+        errs.warn(format!(
+            "{}: fractional byte value \"{quantity}\" is invalid, must be an integer",
+            field.path
         ));
     }
 }

@@ -1,29 +1,29 @@
-//! Warnings about endpoints, and about addresses in an unusual form.
+//! Warnings about endpoints and non-canonical IP addresses.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use crate::validation::{Place, Report};
+use crate::validation::{ErrorList, Field};
 
-/// Addresses in endpoints that no controller wrote.
-pub(crate) fn check_endpoints(endpoints: &Place<'_>, report: &mut Report) {
+/// Warns about the addresses in Endpoints that are not managed by the controller.
+pub(crate) fn check_endpoints(endpoints: &Field<'_>, errs: &mut ErrorList) {
     let labels = endpoints.at("metadata.labels");
     let manager = labels.key("endpoints.kubernetes.io/managed-by");
-    if manager.text() == "endpoint-controller" {
+    if manager.as_str() == "endpoint-controller" {
         return;
     }
     for subset in endpoints.at("subsets").items() {
         for list in ["addresses", "notReadyAddresses"] {
             for address in subset.at(list).items() {
-                check_address(&address.at("ip"), report);
+                check_address(&address.at("ip"), errs);
             }
         }
     }
 }
 
-/// The same for slices of endpoints.
-pub(crate) fn check_slice(slice: &Place<'_>, old: Option<&Place<'_>>, report: &mut Report) {
-    if old.is_none() && slice.at("addressType").text() == "FQDN" {
-        report.warn("spec.addressType: FQDN endpoints are deprecated");
+/// Like [`check_endpoints`], for EndpointSlices.
+pub(crate) fn check_slice(slice: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    if old.is_none() && slice.at("addressType").as_str() == "FQDN" {
+        errs.warn("spec.addressType: FQDN endpoints are deprecated");
     }
     let labels = slice.at("metadata.labels");
     let manager = labels.key("endpointslice.kubernetes.io/managed-by");
@@ -31,31 +31,31 @@ pub(crate) fn check_slice(slice: &Place<'_>, old: Option<&Place<'_>>, report: &m
         "endpointslice-controller.k8s.io",
         "endpointslicemirroring-controller.k8s.io",
     ];
-    if controllers.contains(&manager.text()) {
+    if controllers.contains(&manager.as_str()) {
         return;
     }
     for endpoint in slice.at("endpoints").items() {
         for address in endpoint.at("addresses").items() {
-            check_address(&address, report);
+            check_address(&address, errs);
         }
     }
 }
 
-/// Addresses that a load balancer has. Upstream's warnings leave out the name of the field.
-pub(crate) fn check_balancer(entries: &Place<'_>, report: &mut Report) {
+/// Warns about load balancer ingress IPs. Upstream omits the field name from the path.
+pub(crate) fn check_load_balancer(entries: &Field<'_>, errs: &mut ErrorList) {
     for entry in entries.items() {
-        check_address(&entry.at("ip").called(entry.path), report);
+        check_address(&entry.at("ip").with_path(entry.path), errs);
     }
 }
 
-/// Reads an address as upstream once did: its parts may begin with zeros.
-fn read(text: &str) -> Option<IpAddr> {
-    if text.contains(':') {
-        return text.parse::<Ipv6Addr>().ok().map(IpAddr::V6);
+/// Parses an IP address like upstream's `ParseIPSloppy`, which allows leading zeros.
+fn parse_sloppy(input: &str) -> Option<IpAddr> {
+    if input.contains(':') {
+        return input.parse::<Ipv6Addr>().ok().map(IpAddr::V6);
     }
-    let parts = text.split('.');
-    let part = |text: &str| match text.bytes().all(|byte| byte.is_ascii_digit()) {
-        true => text.parse::<u8>().ok(),
+    let parts = input.split('.');
+    let part = |input: &str| match input.bytes().all(|byte| byte.is_ascii_digit()) {
+        true => input.parse::<u8>().ok(),
         false => None,
     };
     let parts: Option<Vec<u8>> = parts.map(part).collect();
@@ -65,8 +65,8 @@ fn read(text: &str) -> Option<IpAddr> {
     }
 }
 
-/// An address as Go writes it: IPv4 within IPv6 becomes plain IPv4.
-fn written(address: IpAddr) -> String {
+/// Formats an address like Go, which prints IPv4-mapped addresses as IPv4.
+fn canonical(address: IpAddr) -> String {
     address.to_canonical().to_string()
 }
 
@@ -74,26 +74,26 @@ fn is_mapped(address: IpAddr) -> bool {
     address.is_ipv6() && address.to_canonical().is_ipv4()
 }
 
-/// Warns if an address is in an unusual form. Text that is not an address is ignored.
-pub(crate) fn check_address(place: &Place<'_>, report: &mut Report) {
-    let (path, text) = (&place.path, place.text());
-    let Some(address) = read(text) else {
+/// Warns about a non-canonical IP address. Unparsable input is ignored.
+pub(crate) fn check_address(field: &Field<'_>, errs: &mut ErrorList) {
+    let (path, input) = (&field.path, field.as_str());
+    let Some(address) = parse_sloppy(input) else {
         return;
     };
-    if text.parse::<IpAddr>().is_err() || is_mapped(address) {
-        report.warn(format!(
-            "{path}: non-standard IP address {text:?} is invalid: use {:?}",
-            written(address)
+    if input.parse::<IpAddr>().is_err() || is_mapped(address) {
+        errs.warn(format!(
+            "{path}: non-standard IP address {input:?} is invalid: use {:?}",
+            canonical(address)
         ));
-    } else if address.is_ipv6() && address.to_string() != text {
-        report.warn(format!(
-            "{path}: IPv6 address {text:?} should be in RFC 5952 canonical format ({:?})",
+    } else if address.is_ipv6() && address.to_string() != input {
+        errs.warn(format!(
+            "{path}: IPv6 address {input:?} should be in RFC 5952 canonical format ({:?})",
             address.to_string()
         ));
     }
 }
 
-/// An address with all bits after the first `bits` cleared.
+/// Clears all but the first `bits` bits of an address.
 fn masked(address: IpAddr, bits: u32) -> IpAddr {
     match address {
         IpAddr::V4(address) => {
@@ -107,13 +107,13 @@ fn masked(address: IpAddr, bits: u32) -> IpAddr {
     }
 }
 
-/// The same for a range of addresses. Its address should have no bits set after the length of the range.
-pub(crate) fn check_range(place: &Place<'_>, report: &mut Report) {
-    let (path, text) = (&place.path, place.text());
-    let Some((start, length)) = text.split_once('/') else {
+/// Warns about a CIDR that is non-canonical or has host bits set.
+pub(crate) fn check_range(field: &Field<'_>, errs: &mut ErrorList) {
+    let (path, input) = (&field.path, field.as_str());
+    let Some((start, length)) = input.split_once('/') else {
         return;
     };
-    let (Some(address), Ok(bits)) = (read(start), length.parse::<u32>()) else {
+    let (Some(address), Ok(bits)) = (parse_sloppy(start), length.parse::<u32>()) else {
         return;
     };
     let width = if address.is_ipv4() { 32 } else { 128 };
@@ -121,28 +121,28 @@ pub(crate) fn check_range(place: &Place<'_>, report: &mut Report) {
         return;
     }
     let network = masked(address, bits);
-    // An IPv4 range within IPv6 is written as IPv4.
+    // An IPv4-mapped CIDR is printed as IPv4.
     let range = match is_mapped(network) && bits >= 96 {
-        true => format!("{}/{}", written(network), bits - 96),
+        true => format!("{}/{}", canonical(network), bits - 96),
         false => format!("{network}/{bits}"),
     };
     if network != address {
-        let single = format!("{}/{width}", written(address));
-        report.warn(format!(
-            "{path}: CIDR value {text:?} is ambiguous in this context (should be {range:?} or {single:?}?)"
+        let single = format!("{}/{width}", canonical(address));
+        errs.warn(format!(
+            "{path}: CIDR value {input:?} is ambiguous in this context (should be {range:?} or {single:?}?)"
         ));
     }
     let is_standard =
         start.parse::<IpAddr>().is_ok() && (length == "0" || !length.starts_with('0'));
     if !is_standard || is_mapped(address) {
-        report.warn(format!(
-            "{path}: non-standard CIDR value {text:?} is invalid: use {range:?}"
+        errs.warn(format!(
+            "{path}: non-standard CIDR value {input:?} is invalid: use {range:?}"
         ));
     }
-    let is_good = network == address && is_standard && !is_mapped(address);
-    if is_good && address.is_ipv6() && format!("{address}/{bits}") != text {
-        report.warn(format!(
-            "{path}: IPv6 CIDR value {text:?} should be in RFC 5952 canonical format (\"{address}/{bits}\")"
+    let is_valid = network == address && is_standard && !is_mapped(address);
+    if is_valid && address.is_ipv6() && format!("{address}/{bits}") != input {
+        errs.warn(format!(
+            "{path}: IPv6 CIDR value {input:?} should be in RFC 5952 canonical format (\"{address}/{bits}\")"
         ));
     }
 }

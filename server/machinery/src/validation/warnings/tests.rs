@@ -1,19 +1,21 @@
 use super::*;
 use crate::json::json;
-use crate::scheme::kind::Kinds;
+use crate::scheme::api_resource::Scheme;
 
-fn kind(group: &str, plural: &str) -> &'static Kind {
-    Kinds::builtin().at(group, "v1", plural).unwrap()
+fn kind(group: &str, plural: &str) -> &'static ApiResource {
+    Scheme::builtin()
+        .find_resource(group, "v1", plural)
+        .unwrap()
 }
 
-fn of_pod(metadata: Value, spec: Value) -> Vec<String> {
+fn pod_warnings(metadata: Value, spec: Value) -> Vec<String> {
     let mut pod = json!({ "metadata": metadata, "spec": spec });
     pod["metadata"]["name"] = json!("p");
-    crate::scheme::defaulting::fill(kind("", "pods"), &mut pod);
+    crate::scheme::defaulting::set_defaults(kind("", "pods"), &mut pod);
     warnings(kind("", "pods"), &pod, None)
 }
 
-/// Specs of pods, each with the only warning about it.
+/// Each pod spec produces exactly one warning.
 #[test]
 fn pod_specs_with_problems_get_a_warning() {
     let one = |container: Value| {
@@ -131,16 +133,16 @@ fn pod_specs_with_problems_get_a_warning() {
              (\"2001:db8::1\")",
         ),
     ] {
-        assert_eq!(of_pod(json!({}), spec.clone()), [warning], "{spec}");
+        assert_eq!(pod_warnings(json!({}), spec.clone()), [warning], "{spec}");
     }
 }
 
 #[test]
-fn a_variable_that_extends_its_former_value_gets_no_warning() {
+fn env_var_that_extends_its_previous_value_gets_no_warning() {
     let spec = json!({ "containers": [{ "name": "a", "env": [
         { "name": "A", "value": "1" }, { "name": "A", "value": "$(A)2" },
     ] }] });
-    assert!(of_pod(json!({}), spec).is_empty());
+    assert!(pod_warnings(json!({}), spec).is_empty());
 }
 
 #[test]
@@ -164,7 +166,7 @@ fn deprecated_pod_annotations_get_a_warning() {
     ] {
         let spec = json!({ "containers": [{ "name": "a" }] });
         let metadata = json!({ "annotations": { key: "unconfined" } });
-        assert_eq!(of_pod(metadata, spec), [warning]);
+        assert_eq!(pod_warnings(metadata, spec), [warning]);
     }
 }
 
@@ -188,8 +190,8 @@ fn a_pod_template_gets_warnings_when_its_object_changes() {
     let spec = json!({ "template": { "spec": { "terminationGracePeriodSeconds": -1 } } });
     let deployment = json!({ "metadata": { "name": "a" }, "spec": spec });
     let deployments = kind("apps", "deployments");
-    let words = "terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1";
-    let warning = format!("spec.template.spec.{words}");
+    let message = "terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1";
+    let warning = format!("spec.template.spec.{message}");
     let found = warnings(deployments, &deployment, None);
     assert_eq!(found, std::slice::from_ref(&warning));
     assert!(warnings(deployments, &deployment, Some(&deployment)).is_empty());
@@ -199,11 +201,11 @@ fn a_pod_template_gets_warnings_when_its_object_changes() {
     let job = json!({ "metadata": { "name": "a" }, "spec": { "jobTemplate": { "spec": spec } } });
     assert_eq!(
         warnings(kind("batch", "cronjobs"), &job, None),
-        [format!("spec.jobTemplate.spec.template.spec.{words}")]
+        [format!("spec.jobTemplate.spec.template.spec.{message}")]
     );
 }
 
-/// Objects of other kinds, each with the warnings when it is created.
+/// Checks the warnings on create for other resources.
 #[test]
 fn objects_of_other_kinds_get_warnings() {
     for (group, plural, object, expected) in [
@@ -399,7 +401,7 @@ fn a_large_webhook_rule_warns_once_for_each_excluded_resource() {
 }
 
 #[test]
-fn custom_objects_get_warnings_for_finalizers_without_a_domain() {
+fn custom_resources_get_warnings_for_unqualified_finalizers() {
     let mut custom = kind("", "configmaps").clone();
     custom.schema = None;
     let object = |names: Value| json!({ "metadata": { "finalizers": names } });

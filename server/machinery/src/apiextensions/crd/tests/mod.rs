@@ -1,15 +1,15 @@
-//! Definitions with and without faults. The cases are upstream's, the errors, too.
+//! Tests of CRD validation. The cases and the expected errors are upstream's.
 
-mod changes;
 mod names;
 mod schemas;
+mod updates;
 mod versions;
 
 use super::*;
 use crate::json::{Value, json};
 
-/// A good definition with one version.
-const GOOD: &str = r#"
+/// A valid CRD with one version.
+const VALID_CRD: &str = r#"
 metadata: {name: crontabs.stable.example.com}
 spec:
   group: stable.example.com
@@ -28,51 +28,51 @@ spec:
 status: {storedVersions: [v1]}
 "#;
 
-fn good() -> Value {
-    serde_saphyr::from_str(GOOD).unwrap()
+fn valid() -> Value {
+    serde_saphyr::from_str(VALID_CRD).unwrap()
 }
 
-/// The good definition with some values changed, by their places. Null removes a value.
+/// Returns the valid CRD with values replaced by JSON pointer. Null removes a value.
 fn with(changes: &[(&str, Value)]) -> Value {
-    let mut definition = good();
-    for (place, value) in changes {
-        let (above, name) = place.rsplit_once('/').unwrap();
-        let above = definition.pointer_mut(above).unwrap();
-        match above {
+    let mut crd = valid();
+    for (pointer, value) in changes {
+        let (parent, name) = pointer.rsplit_once('/').unwrap();
+        let parent = crd.pointer_mut(parent).unwrap();
+        match parent {
             Value::Array(items) if name == "-" => items.push(value.clone()),
             Value::Array(items) => items[name.parse::<usize>().unwrap()] = value.clone(),
             Value::Object(fields) if value.is_null() => drop(fields.remove(name)),
-            _ => above[name] = value.clone(),
+            _ => parent[name] = value.clone(),
         }
     }
-    definition
+    crd
 }
 
 fn errors(new: &Value, old: Option<&Value>) -> Vec<String> {
-    let mut report = Report::default();
-    let old = old.map(Place::whole);
-    check(&Place::whole(new), old.as_ref(), &mut report);
+    let mut errs = ErrorList::default();
+    let old = old.map(Field::root);
+    validate(&Field::root(new), old.as_ref(), &mut errs);
     let line =
         |error: &crate::meta::status::FieldError| format!("{}: {}", error.field, error.body());
-    report.into_errors().iter().map(line).collect()
+    errs.into_errors().iter().map(line).collect()
 }
 
-/// Checks a new definition that differs from the good one.
+/// Asserts the errors for creating the valid CRD with the given changes.
 #[track_caller]
-fn refuses(changes: &[(&str, Value)], expected: &[&str]) {
+fn assert_errors(changes: &[(&str, Value)], expected: &[&str]) {
     assert_eq!(errors(&with(changes), None), expected);
 }
 
 #[test]
-fn the_good_definition_has_no_faults() {
-    refuses(&[], &[]);
-    let good = good();
-    assert!(errors(&good, Some(&good)).is_empty());
+fn valid_crd_has_no_errors() {
+    assert_errors(&[], &[]);
+    let valid = valid();
+    assert!(errors(&valid, Some(&valid)).is_empty());
 }
 
 #[test]
-fn damaged_definitions_do_not_panic() {
-    for damaged in [
+fn malformed_crds_do_not_panic() {
+    for malformed in [
         json!(null),
         json!({ "spec": { "versions": [1, { "schema": [2] }, { "schema": { "openAPIV3Schema": 3 } }] } }),
         with(&[(
@@ -80,23 +80,23 @@ fn damaged_definitions_do_not_panic() {
             json!({ "properties": 1, "items": [1], "allOf": {} }),
         )]),
     ] {
-        assert!(!errors(&damaged, None).is_empty());
-        errors(&damaged, Some(&damaged));
+        assert!(!errors(&malformed, None).is_empty());
+        errors(&malformed, Some(&malformed));
     }
 }
 
-/// Set `HOLDFAST_DEFINITIONS` to a folder with definitions as YAML, to see whether they would be accepted.
+/// Checks that all CRDs in the YAML files under the directory `HOLDFAST_DEFINITIONS` are accepted.
 #[test]
-#[ignore = "needs a folder with definitions in HOLDFAST_DEFINITIONS"]
-fn definitions_of_other_projects_are_accepted() {
-    let folder = std::env::var_os("HOLDFAST_DEFINITIONS").expect("HOLDFAST_DEFINITIONS");
-    let mut folders = vec![std::path::PathBuf::from(folder)];
+#[ignore = "needs a directory of CRDs in HOLDFAST_DEFINITIONS"]
+fn third_party_crds_are_accepted() {
+    let dir = std::env::var_os("HOLDFAST_DEFINITIONS").expect("HOLDFAST_DEFINITIONS");
+    let mut dirs = vec![std::path::PathBuf::from(dir)];
     let mut count = 0;
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(folder).unwrap() {
+    while let Some(dir) = dirs.pop() {
+        for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else if path.extension().is_some_and(|end| end == "yaml") {
                 count += accept_file(&std::fs::read_to_string(&path).unwrap());
             }
@@ -105,28 +105,32 @@ fn definitions_of_other_projects_are_accepted() {
     assert!(count > 0);
 }
 
-fn accept_file(text: &str) -> usize {
-    let builtin = crate::scheme::kind::Kinds::builtin();
-    let kind = builtin
-        .named("apiextensions.k8s.io", "v1", "CustomResourceDefinition")
+fn accept_file(str_value: &str) -> usize {
+    let builtin = crate::scheme::api_resource::Scheme::builtin();
+    let resource = builtin
+        .find_kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition")
         .unwrap();
     let mut count = 0;
-    for part in text.split("\n---") {
-        let Ok(mut definition) = serde_saphyr::from_str::<Value>(part) else {
-            panic!("unreadable: {part:.200}");
+    for part in str_value.split("\n---") {
+        let Ok(mut crd) = serde_saphyr::from_str::<Value>(part) else {
+            panic!("invalid YAML: {part:.200}");
         };
-        if definition["kind"] != "CustomResourceDefinition" {
+        if crd["kind"] != "CustomResourceDefinition" {
             continue;
         }
-        let name = definition["metadata"]["name"].clone();
-        crate::scheme::defaulting::fill(kind, &mut definition);
-        crate::scheme::defaulting::prepare_create(kind, &mut definition);
-        assert_eq!(crate::validation::created(kind, &definition), [], "{name}");
-        settle(&mut definition, builtin, [], "2026-01-10T12:00:00Z");
-        let customs = crate::apiextensions::kinds(&definition, &[], 1);
-        assert!(!customs.is_empty(), "{name}");
-        let kinds = builtin.with(customs.iter().cloned().map(std::sync::Arc::new));
-        for custom in customs {
+        let name = crd["metadata"]["name"].clone();
+        crate::scheme::defaulting::set_defaults(resource, &mut crd);
+        crate::scheme::defaulting::prepare_for_create(resource, &mut crd);
+        assert_eq!(
+            crate::strategy::validate_create(resource, &crd),
+            [],
+            "{name}"
+        );
+        update_status(&mut crd, builtin, [], "2026-01-10T12:00:00Z");
+        let served = crate::apiextensions::served_resources(&crd, &[], 1);
+        assert!(!served.is_empty(), "{name}");
+        let kinds = builtin.with_custom_resources(served.iter().cloned().map(std::sync::Arc::new));
+        for custom in served {
             let document = format!("apis/{}/{}", custom.group, custom.version);
             let document = crate::openapi::document(&kinds, &document).unwrap();
             assert!(

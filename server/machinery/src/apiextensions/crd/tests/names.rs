@@ -1,54 +1,54 @@
-//! Names in conflict, and what conditions say.
+//! Name conflicts and conditions.
 
 use super::*;
-use crate::scheme::kind::Kinds;
+use crate::scheme::api_resource::Scheme;
 
 const NOW: &str = "2026-01-10T12:00:00Z";
 const LATER: &str = "2026-01-10T13:00:00Z";
 
-/// Names as upstream's tests give them: plural, singular, kind, kind of lists, short names.
-fn names(text: &str) -> Value {
-    let mut words = text
+/// Parses names in the order of upstream's tests: plural, singular, kind, list kind, short names.
+fn names(str_value: &str) -> Value {
+    let mut message = str_value
         .split(' ')
-        .map(|word| if word == "-" { "" } else { word });
-    let mut next = || words.next().unwrap_or_default();
+        .map(|keyword| if keyword == "-" { "" } else { keyword });
+    let mut next = || message.next().unwrap_or_default();
     let mut names =
         json!({ "plural": next(), "singular": next(), "kind": next(), "listKind": next() });
-    names["shortNames"] = words.collect();
+    names["shortNames"] = message.collect();
     names
 }
 
-fn named(group: &str, wanted: &str, had: &str) -> Value {
+fn named(group: &str, requested: &str, previous: &str) -> Value {
     json!({
         "metadata": { "name": "a" },
         "spec": {
             "group": group,
-            "names": names(wanted),
+            "names": names(requested),
             "versions": [{ "name": "v1", "served": true, "storage": true }],
         },
-        "status": { "acceptedNames": names(had) },
+        "status": { "acceptedNames": names(previous) },
     })
 }
 
-fn settled(mut definition: Value, others: &[Value]) -> Value {
-    settle(&mut definition, Kinds::builtin(), others, NOW);
-    let once = definition.clone();
-    settle(&mut definition, Kinds::builtin(), others, LATER);
-    assert_eq!(definition, once, "not idempotent");
-    definition
+fn with_status(mut crd: Value, others: &[Value]) -> Value {
+    update_status(&mut crd, Scheme::builtin(), others, NOW);
+    let once = crd.clone();
+    update_status(&mut crd, Scheme::builtin(), others, LATER);
+    assert_eq!(crd, once, "not idempotent");
+    crd
 }
 
-fn condition<'a>(definition: &'a Value, name: &str) -> [&'a str; 3] {
-    let conditions = definition["status"]["conditions"].as_array().unwrap();
-    let found = conditions.iter().find(|one| one["type"] == name);
+fn condition<'a>(crd: &'a Value, name: &str) -> [&'a str; 3] {
+    let conditions = crd["status"]["conditions"].as_array().unwrap();
+    let found = conditions.iter().find(|item| item["type"] == name);
     let found = found.unwrap_or(&Value::Null);
     ["status", "reason", "message"].map(|field| found[field].as_str().unwrap_or_default())
 }
 
 #[test]
-fn who_was_first_keeps_its_names() {
+fn first_crd_keeps_its_names() {
     let all = "alfa delta echo foxtrot golf hotel";
-    for (had, other, expected, reason, message) in [
+    for (previous, other, expected, reason, message) in [
         ("", "", all, "", ""),
         (
             "",
@@ -113,14 +113,14 @@ fn who_was_first_keeps_its_names() {
             "" => Vec::new(),
             _ => vec![named("bravo.com", other, other)],
         };
-        let definition = settled(named("bravo.com", all, had), &others);
+        let crd = with_status(named("bravo.com", all, previous), &others);
         let mut accepted = names(expected);
         let fields = accepted.as_object_mut().unwrap();
         fields.retain(|name, value| {
             ["plural", "kind"].contains(&name.as_str())
                 || (*value != json!("") && *value != json!([]))
         });
-        assert_eq!(definition["status"]["acceptedNames"], accepted, "{other}");
+        assert_eq!(crd["status"]["acceptedNames"], accepted, "{other}");
         let in_use = format!("{message:?} is already in use");
         let (names, established) = match reason {
             "" => (
@@ -136,51 +136,43 @@ fn who_was_first_keeps_its_names() {
                 ["False", "NotAccepted", "not all names are accepted"],
             ),
         };
-        assert_eq!(condition(&definition, "NamesAccepted"), names, "{other}");
-        assert_eq!(
-            condition(&definition, "Established"),
-            established,
-            "{other}"
-        );
-        assert_eq!(definition["status"]["storedVersions"], json!(["v1"]));
+        assert_eq!(condition(&crd, "NamesAccepted"), names, "{other}");
+        assert_eq!(condition(&crd, "Established"), established, "{other}");
+        assert_eq!(crd["status"]["storedVersions"], json!(["v1"]));
     }
 }
 
 #[test]
-fn kinds_of_the_binary_keep_their_names() {
-    let definition = settled(named("networking.k8s.io", "webs ing Web WebList", ""), &[]);
-    let refused = ["False", "SingularConflict", "\"ing\" is already in use"];
-    assert_eq!(condition(&definition, "NamesAccepted"), refused);
+fn built_in_resources_keep_their_names() {
+    let crd = with_status(named("networking.k8s.io", "webs ing Web WebList", ""), &[]);
+    let rejected = ["False", "SingularConflict", "\"ing\" is already in use"];
+    assert_eq!(condition(&crd, "NamesAccepted"), rejected);
 }
 
 #[test]
-fn a_definition_stays_established_and_times_change_with_the_status() {
-    let mut definition = settled(named("bravo.com", "as a A AList", ""), &[]);
-    definition["spec"]["names"]["singular"] = json!("b");
-    definition["spec"]["versions"] = json!([{ "name": "v2", "storage": true }]);
+fn crd_stays_established_and_transition_times_follow_the_status() {
+    let mut crd = with_status(named("bravo.com", "as a A AList", ""), &[]);
+    crd["spec"]["names"]["singular"] = json!("b");
+    crd["spec"]["versions"] = json!([{ "name": "v2", "storage": true }]);
     let other = named("bravo.com", "bs b B BList", "bs b B BList");
-    settle(&mut definition, Kinds::builtin(), [&other], LATER);
-    assert_eq!(
-        condition(&definition, "NamesAccepted")[1],
-        "SingularConflict"
-    );
-    assert_eq!(condition(&definition, "Established")[0], "True");
-    let conditions = &definition["status"]["conditions"];
+    update_status(&mut crd, Scheme::builtin(), [&other], LATER);
+    assert_eq!(condition(&crd, "NamesAccepted")[1], "SingularConflict");
+    assert_eq!(condition(&crd, "Established")[0], "True");
+    let conditions = &crd["status"]["conditions"];
     assert_eq!(conditions[0]["lastTransitionTime"], LATER);
     assert_eq!(conditions[1]["lastTransitionTime"], NOW);
-    assert_eq!(definition["status"]["storedVersions"], json!(["v1", "v2"]));
+    assert_eq!(crd["status"]["storedVersions"], json!(["v1", "v2"]));
 }
 
 #[test]
 fn protected_groups_and_deletions_have_conditions_of_their_own() {
-    let mut definition = named("a.k8s.io", "as a A AList", "");
-    definition["metadata"]["annotations"] =
-        json!({ "api-approved.kubernetes.io": "unapproved, test" });
-    definition["metadata"]["deletionTimestamp"] = json!(NOW);
-    definition["metadata"]["finalizers"] = json!([CLEANUP]);
-    let mut definition = settled(definition, &[]);
+    let mut crd = named("a.k8s.io", "as a A AList", "");
+    crd["metadata"]["annotations"] = json!({ "api-approved.kubernetes.io": "unapproved, test" });
+    crd["metadata"]["deletionTimestamp"] = json!(NOW);
+    crd["metadata"]["finalizers"] = json!([CLEANUP_FINALIZER]);
+    let mut crd = with_status(crd, &[]);
     assert_eq!(
-        condition(&definition, "KubernetesAPIApprovalPolicyConformant"),
+        condition(&crd, "KubernetesAPIApprovalPolicyConformant"),
         [
             "False",
             "UnapprovedAnnotation",
@@ -188,45 +180,45 @@ fn protected_groups_and_deletions_have_conditions_of_their_own() {
         ]
     );
     assert_eq!(
-        condition(&definition, "Terminating"),
+        condition(&crd, "Terminating"),
         [
             "True",
             "InstanceDeletionInProgress",
             "CustomResource deletion is in progress"
         ]
     );
-    definition["metadata"]["finalizers"] = json!(["example.com/other"]);
-    let definition = settled(definition, &[]);
+    crd["metadata"]["finalizers"] = json!(["example.com/other"]);
+    let crd = with_status(crd, &[]);
     let completed = [
         "False",
         "InstanceDeletionCompleted",
         "removed all instances",
     ];
-    assert_eq!(condition(&definition, "Terminating"), completed);
+    assert_eq!(condition(&crd, "Terminating"), completed);
 }
 
 #[test]
-fn a_webhook_without_certificates_delays_the_definition() {
-    let mut definition = named("bravo.com", "as a A AList", "");
-    definition["spec"]["conversion"] =
+fn invalid_ca_bundle_prevents_establishing() {
+    let mut crd = named("bravo.com", "as a A AList", "");
+    crd["spec"]["conversion"] =
         json!({ "strategy": "Webhook", "webhook": { "clientConfig": { "caBundle": "Cg==" } } });
-    let definition = settled(definition, &[]);
+    let crd = with_status(crd, &[]);
     let expected = [
         "False",
         "InvalidCABundle",
         "The conversion webhook CABundle is invalid",
     ];
-    assert_eq!(condition(&definition, "Established"), expected);
+    assert_eq!(condition(&crd, "Established"), expected);
 }
 
 #[test]
-fn damaged_definitions_do_no_harm() {
-    for damaged in [
+fn status_update_of_malformed_crds_does_not_panic() {
+    for malformed in [
         json!(null),
         json!([1]),
         json!({ "spec": 1, "status": 2 }),
         json!({ "status": { "conditions": [1, { "type": 3 }], "storedVersions": {}, "acceptedNames": 4 } }),
     ] {
-        settled(damaged, &[json!(1), json!({ "status": [] })]);
+        with_status(malformed, &[json!(1), json!({ "status": [] })]);
     }
 }

@@ -1,22 +1,22 @@
-//! Schemas that are not structural, or have words that do not fit together.
+//! Schemas that are not structural or have conflicting keywords.
 
 use super::*;
 
-/// Checks the errors of a schema at the root. Paths begin with `~` for where the schema is.
+/// Asserts the errors for a root schema. `~` abbreviates the field path of the schema.
 #[track_caller]
-fn refuses_schema(schema: Value, expected: &[&str]) {
-    let definition = with(&[("/spec/versions/0/schema/openAPIV3Schema", schema)]);
-    let found: Vec<String> = errors(&definition, None)
+fn assert_schema_errors(schema: Value, expected: &[&str]) {
+    let crd = with(&[("/spec/versions/0/schema/openAPIV3Schema", schema)]);
+    let found: Vec<String> = errors(&crd, None)
         .iter()
         .map(|error| error.replace("spec.validation.openAPIV3Schema", "~"))
         .collect();
     assert_eq!(found, expected);
 }
 
-/// The same for the schema of a field `a`, at `~.properties[a]`.
+/// Asserts the errors for the schema of a property `a`, at `~.properties[a]`.
 #[track_caller]
-fn refuses_field(schema: Value, expected: &[&str]) {
-    refuses_schema(
+fn assert_field_errors(schema: Value, expected: &[&str]) {
+    assert_schema_errors(
         json!({ "type": "object", "properties": { "a": schema } }),
         expected,
     );
@@ -24,28 +24,28 @@ fn refuses_field(schema: Value, expected: &[&str]) {
 
 #[test]
 fn every_value_has_a_type() {
-    refuses_schema(
+    assert_schema_errors(
         json!({}),
         &["~.type: Required value: must not be empty at the root"],
     );
-    refuses_schema(
+    assert_schema_errors(
         json!({ "type": "array", "items": {} }),
         &[
             "~.items.type: Required value: must not be empty for specified array items",
             "~.type: Invalid value: \"array\": must be object at the root",
         ],
     );
-    refuses_schema(
+    assert_schema_errors(
         json!({ "type": "object", "additionalProperties": { "type": "string" } }),
         &["~.additionalProperties: Forbidden: must not be used at the root"],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "array" }),
         &["~.properties[a].items: Required value: must be specified"],
     );
-    refuses_field(json!({ "x-kubernetes-int-or-string": true }), &[]);
-    refuses_field(json!({ "x-kubernetes-preserve-unknown-fields": true }), &[]);
-    refuses_field(
+    assert_field_errors(json!({ "x-kubernetes-int-or-string": true }), &[]);
+    assert_field_errors(json!({ "x-kubernetes-preserve-unknown-fields": true }), &[]);
+    assert_field_errors(
         json!({ "x-kubernetes-int-or-string": true, "x-kubernetes-preserve-unknown-fields": true }),
         &[
             "~.properties[a].x-kubernetes-preserve-unknown-fields: Invalid value: true: must be false if \
@@ -55,8 +55,8 @@ fn every_value_has_a_type() {
 }
 
 #[test]
-fn restrictions_do_not_define_anything() {
-    refuses_field(
+fn value_validations_must_not_define_structure() {
+    assert_field_errors(
         json!({
             "type": "object",
             "properties": { "b": { "type": "string" } },
@@ -66,14 +66,14 @@ fn restrictions_do_not_define_anything() {
         }),
         &[
             "~.properties[a].anyOf[0].properties[b].pattern: Invalid value: \"[\": must be a valid regular expression, but \
-             isn't: error parsing regexp: missing closing ]: `[`",
+             isn't: error parsing regexp: unclosed character class",
             "~.properties[a].anyOf[0].type: Forbidden: must be empty to be structural",
             "~.properties[a].not.default: Forbidden: must be undefined to be structural",
             "~.properties[a].oneOf[0].properties[metadata]: Forbidden: must not be specified in a nested context",
             "~.properties[a].oneOf[1].additionalProperties: Forbidden: must be undefined to be structural",
         ],
     );
-    refuses_schema(
+    assert_schema_errors(
         json!({
             "type": "object",
             "properties": { "a": { "type": "object" } },
@@ -88,17 +88,17 @@ fn restrictions_do_not_define_anything() {
 }
 
 #[test]
-fn a_number_or_text_may_name_its_types() {
+fn int_or_string_may_list_its_types() {
     let types = json!([{ "type": "integer" }, { "type": "string" }]);
-    refuses_field(
+    assert_field_errors(
         json!({ "x-kubernetes-int-or-string": true, "anyOf": types }),
         &[],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "x-kubernetes-int-or-string": true, "allOf": [{ "anyOf": types }, { "minimum": 1 }] }),
         &[],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "x-kubernetes-int-or-string": true, "allOf": [{ "minimum": 1 }, { "anyOf": types }] }),
         &[
             "~.properties[a].allOf[1].anyOf[0].type: Forbidden: must be empty to be structural",
@@ -111,25 +111,25 @@ fn a_number_or_text_may_name_its_types() {
 fn metadata_has_its_own_schema() {
     let schema =
         |metadata: Value| json!({ "type": "object", "properties": { "metadata": metadata } });
-    refuses_schema(schema(json!({ "type": "object" })), &[]);
+    assert_schema_errors(schema(json!({ "type": "object" })), &[]);
     let names = json!({ "name": { "type": "string", "maxLength": 8 } });
-    refuses_schema(
+    assert_schema_errors(
         schema(json!({ "type": "object", "properties": names })),
         &[],
     );
     let labels = json!({ "labels": { "type": "object" } });
-    refuses_schema(
+    assert_schema_errors(
         schema(json!({ "type": "object", "properties": labels })),
         &[
             "~.properties[metadata]: Forbidden: must not specify anything other than name and generateName, but metadata is \
              implicitly specified",
         ],
     );
-    refuses_schema(
+    assert_schema_errors(
         json!({ "type": "object", "properties": { "kind": { "type": "integer" }, "apiVersion": { "type": "string" } } }),
         &["~.properties[kind].type: Invalid value: \"integer\": must be string"],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "object", "x-kubernetes-embedded-resource": true }),
         &[
             "~.properties[a].properties: Required value: must not be empty if x-kubernetes-embedded-resource is true without \
@@ -139,8 +139,8 @@ fn metadata_has_its_own_schema() {
 }
 
 #[test]
-fn some_words_are_not_supported() {
-    refuses_field(
+fn unsupported_keywords_are_rejected() {
+    assert_field_errors(
         json!({
             "type": "null",
             "$ref": "a",
@@ -165,11 +165,11 @@ fn some_words_are_not_supported() {
             "~.properties[a].x-kubernetes-preserve-unknown-fields: Invalid value: false: must be true or undefined",
         ],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "string", "$schema": "a" }),
         &["~: Invalid value: \"\": OpenAPIV3Schema 'schema' is not supported"],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "object", "properties": { "b": { "type": "string" } }, "additionalProperties": false }),
         &[
             "~.properties[a].additionalProperties: Forbidden: additionalProperties and properties are mutual exclusive",
@@ -178,8 +178,8 @@ fn some_words_are_not_supported() {
 }
 
 #[test]
-fn lists_and_maps_have_fitting_kinds() {
-    refuses_field(
+fn list_and_map_types_must_match_the_schema() {
+    assert_field_errors(
         json!({ "type": "string", "x-kubernetes-list-type": "bag", "x-kubernetes-map-type": "bag" }),
         &[
             "~.properties[a].type: Invalid value: \"string\": must be object if x-kubernetes-map-type is specified",
@@ -189,14 +189,14 @@ fn lists_and_maps_have_fitting_kinds() {
              \"map\"",
         ],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "array", "x-kubernetes-list-type": "set", "items": { "type": "object" } }),
         &[
             "~.properties[a].items.x-kubernetes-map-type: Invalid value: null: must be atomic as item of a list with \
              x-kubernetes-list-type=set",
         ],
     );
-    refuses_field(
+    assert_field_errors(
         json!({
             "type": "array",
             "x-kubernetes-list-type": "map",
@@ -224,23 +224,23 @@ fn lists_and_maps_have_fitting_kinds() {
 
 #[test]
 fn metadata_has_no_defaults() {
-    refuses_schema(
+    assert_schema_errors(
         json!({ "type": "object", "properties": { "apiVersion": { "type": "string", "default": "v1" } } }),
         &["~.properties[apiVersion].default: Forbidden: must not be set in top-level apiVersion"],
     );
 }
 
 #[test]
-fn with_a_status_the_root_has_few_words() {
-    let place = "/spec/versions/0/subresources";
-    let definition = with(&[
-        (place, json!({ "status": {} })),
+fn status_subresource_restricts_root_keywords() {
+    let pointer = "/spec/versions/0/subresources";
+    let crd = with(&[
+        (pointer, json!({ "status": {} })),
         (
             "/spec/versions/0/schema/openAPIV3Schema/maxProperties",
             json!(1),
         ),
     ]);
-    let found = errors(&definition, None);
+    let found = errors(&crd, None);
     assert_eq!(found.len(), 1);
     assert!(found[0].ends_with(
         "only [Description Type Format Title Maximum ExclusiveMaximum Minimum ExclusiveMinimum MaxLength MinLength Pattern \
@@ -281,20 +281,20 @@ fn rules_have_an_expression_and_readable_messages() {
             vec!["fieldPath: Invalid value: \".c\": must be a valid path"],
         ),
     ] {
-        let place = "~.properties[a].x-kubernetes-validations[0].";
+        let pointer = "~.properties[a].x-kubernetes-validations[0].";
         let expected: Vec<String> = expected
             .iter()
-            .map(|error| format!("{place}{error}"))
+            .map(|error| format!("{pointer}{error}"))
             .collect();
         let expected: Vec<&str> = expected.iter().map(String::as_str).collect();
-        refuses_field(rule(written), &expected);
+        assert_field_errors(rule(written), &expected);
     }
 }
 
 #[test]
 fn defaults_must_be_values_that_the_schema_accepts() {
     let b = json!({ "b": { "type": "integer", "maximum": 3, "default": 4 } });
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "object", "properties": b, "default": { "b": "x", "c": 1 } }),
         &[
             "~.properties[a].default: Invalid value: {\"b\":\"x\",\"c\":1}: must not have unknown fields",
@@ -304,11 +304,11 @@ fn defaults_must_be_values_that_the_schema_accepts() {
              should be less than or equal to 3",
         ],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "string", "default": "a", "enum": ["a"] }),
         &[],
     );
-    refuses_field(
+    assert_field_errors(
         json!({ "type": "array", "items": { "type": "string" }, "default": [] }),
         &[],
     );

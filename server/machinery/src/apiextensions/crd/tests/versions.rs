@@ -1,10 +1,10 @@
-//! What is around the schemas.
+//! The fields of a CRD outside of its schemas.
 
 use super::*;
 
 #[test]
 fn names_and_versions_must_be_complete() {
-    refuses(
+    assert_errors(
         &[
             ("/metadata/name", json!("x.example.com")),
             ("/spec/group", json!("example")),
@@ -24,7 +24,7 @@ fn names_and_versions_must_be_complete() {
             "spec.names.listKind: Invalid value: \"CronTabList\": kind and listKind may not be the same",
         ],
     );
-    refuses(
+    assert_errors(
         &[
             ("/spec/versions", json!([])),
             ("/status/storedVersions", json!([])),
@@ -34,7 +34,7 @@ fn names_and_versions_must_be_complete() {
             "status.storedVersions: Invalid value: []: must have at least one stored version",
         ],
     );
-    refuses(
+    assert_errors(
         &[("/spec/versions/0/schema", Value::Null)],
         &["spec.versions[0].schema.openAPIV3Schema: Required value"],
     );
@@ -51,7 +51,7 @@ fn columns_have_types_and_paths() {
         { "name": "A", "type": "", "jsonPath": "" },
         { "name": "B", "type": "date", "format": "date-time", "jsonPath": ".a" },
     ]);
-    refuses(
+    assert_errors(
         &[("/spec/versions/0/additionalPrinterColumns", columns)],
         &[
             "spec.additionalPrinterColumns[0].name: Required value",
@@ -69,7 +69,7 @@ fn columns_have_types_and_paths() {
 #[test]
 fn paths_of_scale_are_in_spec_and_status() {
     let scale = json!({ "specReplicasPath": ".status.a", "statusReplicasPath": "a", "labelSelectorPath": ".metadata.a" });
-    refuses(
+    assert_errors(
         &[("/spec/versions/0/subresources", json!({ "scale": scale }))],
         &[
             "spec.subresources.scale.specReplicasPath: Invalid value: \".status.a\": should be a json path under .spec",
@@ -94,7 +94,7 @@ fn selectable_fields_are_simple_fields_of_the_schema() {
         .iter()
         .map(|path| json!({ "jsonPath": path }))
         .collect();
-    refuses(
+    assert_errors(
         &[("/spec/versions/0/selectableFields", fields)],
         &[
             "spec.selectableFields[1].jsonPath: Invalid value: \".spec.size\": must point to a field of type string, boolean \
@@ -117,7 +117,7 @@ fn selectable_fields_are_simple_fields_of_the_schema() {
         ("/spec/versions/0/schema/openAPIV3Schema/properties", many),
         ("/spec/versions/0/selectableFields", paths),
     ];
-    refuses(
+    assert_errors(
         &changes,
         &["spec.selectableFields: Too many: 9: must have at most 8 items"],
     );
@@ -127,16 +127,16 @@ fn selectable_fields_are_simple_fields_of_the_schema() {
 
 #[test]
 fn only_deprecated_versions_have_warnings() {
-    let place = "/spec/versions/0/deprecationWarning";
-    refuses(
-        &[(place, json!("old"))],
+    let pointer = "/spec/versions/0/deprecationWarning";
+    assert_errors(
+        &[(pointer, json!("old"))],
         &[
             "spec.versions[0].deprecationWarning: Invalid value: \"old\": can only be set for deprecated versions",
         ],
     );
-    refuses(
+    assert_errors(
         &[
-            (place, json!("")),
+            (pointer, json!("")),
             ("/spec/versions/0/deprecated", json!(true)),
         ],
         &["spec.versions[0].deprecationWarning: Invalid value: \"\": must not be an empty string"],
@@ -144,7 +144,7 @@ fn only_deprecated_versions_have_warnings() {
 }
 
 #[test]
-fn webhooks_that_convert_need_a_complete_configuration() {
+fn conversion_webhooks_need_a_complete_configuration() {
     let webhook = |client: Value, versions: Value| {
         json!({
             "strategy": "Webhook",
@@ -213,7 +213,7 @@ fn webhooks_that_convert_need_a_complete_configuration() {
             ],
         ),
     ] {
-        refuses(&[("/spec/conversion", conversion)], &expected);
+        assert_errors(&[("/spec/conversion", conversion)], &expected);
     }
 }
 
@@ -222,16 +222,16 @@ fn errors_name_a_version_only_if_versions_differ() {
     let schema = |name: &str| json!({ "type": "object", "properties": { name: {} } });
     let second =
         |name: &str| json!({ "name": "v2", "schema": { "openAPIV3Schema": schema(name) } });
-    let place = "/spec/versions/0/schema/openAPIV3Schema";
+    let pointer = "/spec/versions/0/schema/openAPIV3Schema";
     let detail = "Required value: must not be empty for specified object fields";
-    refuses(
-        &[(place, schema("a")), ("/spec/versions/-", second("a"))],
+    assert_errors(
+        &[(pointer, schema("a")), ("/spec/versions/-", second("a"))],
         &[&format!(
             "spec.validation.openAPIV3Schema.properties[a].type: {detail}"
         )],
     );
-    refuses(
-        &[(place, schema("a")), ("/spec/versions/-", second("b"))],
+    assert_errors(
+        &[(pointer, schema("a")), ("/spec/versions/-", second("b"))],
         &[
             &format!("spec.versions[0].schema.openAPIV3Schema.properties[a].type: {detail}"),
             &format!("spec.versions[1].schema.openAPIV3Schema.properties[b].type: {detail}"),

@@ -1,7 +1,7 @@
-//! Reads protobuf into trees, by a table. The code itself only knows messages that have a special form in JSON.
+//! A table-driven protobuf decoder. Only messages with a custom JSON form are hard-coded.
 //!
-//! Go's generator writes fields that nobody set, unless they are pointers. The table knows which fields are pointers.
-//! So `replicas: 0` stays, and an empty `hostname` does not.
+//! Go's generated code also encodes unset fields, unless they are pointers. The table records which fields are
+//! pointers, so `replicas: 0` is kept and an empty `hostname` is dropped.
 
 pub(crate) mod table;
 mod wire;
@@ -11,46 +11,46 @@ mod tests;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use table::{Field, Form, Kept, Table, Type};
-use wire::{Fields, Wired};
+use table::{Cardinality, Field, JsonForm, Table, Type};
+use wire::{Fields, WireValue};
 
-use super::findings::Findings;
-use super::{DEPTH_LIMIT, json, quantity};
+use super::errors::DecodeErrors;
+use super::{MAX_DEPTH, json, quantity};
 use crate::json::{Map, Number, Value};
 use crate::meta::time::{Precision, Time};
-use crate::scheme::schema::{Definition, Schemas};
+use crate::scheme::schema::{Model, Models};
 
-/// What a body begins with.
+/// The magic number that prefixes every body.
 pub(crate) const MAGIC: &[u8] = b"k8s\0";
 
-/// Reads a body: an envelope with a message in it. Fails if there is no envelope, or if nobody knows the message.
+/// Decodes an envelope and its message. Fails if the envelope is missing or the message type is unknown.
 pub(super) fn read(
     body: &[u8],
-    schemas: &Schemas,
-    definition: Option<Definition>,
-    findings: &mut Findings<'_>,
+    schemas: &Models,
+    definition: Option<Model>,
+    errors: &mut DecodeErrors<'_>,
 ) -> Result<Value, String> {
-    let envelope = Envelope::read(body)?;
-    let place = envelope.message(schemas, definition)?;
+    let envelope = Envelope::parse(body)?;
+    let index = envelope.message(schemas, definition)?;
     let mut reader = Reader {
         table: Table::builtin(),
         schemas,
-        findings,
+        errors,
     };
     let mut object = Map::new();
-    let read = reader.object(place, envelope.message, 0, &mut object);
+    let read = reader.object(index, envelope.message, 0, &mut object);
     for (name, text) in [("apiVersion", envelope.version), ("kind", envelope.kind)] {
         if !text.is_empty() {
             object.insert(name, text.into());
         }
     }
-    if let Err(why) = read {
-        findings.refuse(|| why);
+    if let Err(reason) = read {
+        errors.fail(|| reason);
     }
     Ok(Value::Object(object))
 }
 
-/// `runtime.Unknown`, in which every body comes.
+/// The `runtime.Unknown` that wraps every body.
 #[derive(Default)]
 struct Envelope<'b> {
     version: String,
@@ -59,7 +59,7 @@ struct Envelope<'b> {
 }
 
 impl<'b> Envelope<'b> {
-    fn read(body: &'b [u8]) -> Result<Self, String> {
+    fn parse(body: &'b [u8]) -> Result<Self, String> {
         let unknown = body.strip_prefix(MAGIC).ok_or_else(|| {
             format!(
                 "provided data does not appear to be a protobuf message, expected prefix {}",
@@ -67,30 +67,30 @@ impl<'b> Envelope<'b> {
             )
         })?;
         let mut envelope = Self::default();
-        for field in Fields::of(unknown) {
+        for field in Fields::new(unknown) {
             match field? {
-                (1, Wired::Bytes(type_meta)) => {
-                    for field in Fields::of(type_meta) {
+                (1, WireValue::Bytes(type_meta)) => {
+                    for field in Fields::new(type_meta) {
                         match field? {
-                            (1, Wired::Bytes(text)) => envelope.version = lossy(text),
-                            (2, Wired::Bytes(text)) => envelope.kind = lossy(text),
+                            (1, WireValue::Bytes(text)) => envelope.version = lossy(text),
+                            (2, WireValue::Bytes(text)) => envelope.kind = lossy(text),
                             _ => {}
                         }
                     }
                 }
-                (2, Wired::Bytes(message)) => envelope.message = message,
-                // How the message is compressed and what it is; both say what is known already.
+                (2, WireValue::Bytes(message)) => envelope.message = message,
+                // `contentEncoding` and `contentType` carry no new information.
                 _ => {}
             }
         }
         Ok(envelope)
     }
 
-    /// The message in the envelope: of the kind that the envelope names, or else of the expected one.
-    fn message(&self, schemas: &Schemas, definition: Option<Definition>) -> Result<usize, String> {
+    /// Returns the table index of the message type that the envelope declares, or else of the expected one.
+    fn message(&self, schemas: &Models, definition: Option<Model>) -> Result<usize, String> {
         let (group, version) = self.version.split_once('/').unwrap_or(("", &self.version));
         let expected = definition.map_or("", |definition| schemas.name(definition));
-        let named = schemas.of_kind(group, version, &self.kind);
+        let named = schemas.by_gvk(group, version, &self.kind);
         let name = match named {
             Some(named) => schemas.name(named),
             None if self.kind.is_empty() || expected.rsplit('.').next() == Some(&*self.kind) => {
@@ -109,52 +109,53 @@ impl<'b> Envelope<'b> {
 
 struct Reader<'f, 's, 'g> {
     table: &'static Table,
-    schemas: &'s Schemas,
-    findings: &'f mut Findings<'g>,
+    schemas: &'s Models,
+    errors: &'f mut DecodeErrors<'g>,
 }
 
 impl Reader<'_, '_, '_> {
-    /// Reads the fields of a message into an object. It has JSON's limit for the depth, because it is stored as JSON.
+    /// Decodes a message's fields into an object. JSON's depth limit applies, because the object is stored as JSON.
     fn object(
         &mut self,
-        place: usize,
+        index: usize,
         bytes: &[u8],
         depth: usize,
         object: &mut Map,
     ) -> Result<(), String> {
-        if depth >= DEPTH_LIMIT {
+        if depth >= MAX_DEPTH {
             return Err("exceeded max depth".to_owned());
         }
-        self.findings.nest()?;
-        let message = self.table.message(place);
-        for field in Fields::of(bytes) {
-            let (number, wired) = field?;
+        self.errors.count_container()?;
+        let message = self.table.message(index);
+        for field in Fields::new(bytes) {
+            let (number, wire) = field?;
             let Some(field) = message.field(number) else {
-                self.findings
-                    .fault(|| format!("unknown protobuf field {number} of {}", message.name));
+                self.errors.strict_error(|| {
+                    format!("unknown protobuf field {number} of {}", message.name)
+                });
                 continue;
             };
-            let is_nested = matches!(field.kept, Kept::List | Kept::Map);
+            let is_nested = matches!(field.cardinality, Cardinality::List | Cardinality::Map);
             if is_nested && !object.contains_key(field.name) {
-                self.findings.nest()?;
+                self.errors.count_container()?;
             }
-            match field.kept {
-                Kept::Inline => {
-                    let (Type::Message(inner), Wired::Bytes(bytes)) = (field.of, wired) else {
-                        return Err(wrong_type(field, wired));
+            match field.cardinality {
+                Cardinality::Inline => {
+                    let (Type::Message(inner), WireValue::Bytes(bytes)) = (field.ty, wire) else {
+                        return Err(wrong_type(field, wire));
                     };
                     self.object(inner, bytes, depth + 1, object)?;
                 }
-                Kept::List => {
+                Cardinality::List => {
                     let list = object
                         .entry(field.name)
                         .or_insert_with(|| Value::Array(Vec::new()));
                     if let Value::Array(list) = list {
-                        self.items(field, wired, depth + 1, list)?;
+                        self.items(field, wire, depth + 1, list)?;
                     }
                 }
-                Kept::Map => {
-                    let (name, value) = self.member(field, wired, depth + 1)?;
+                Cardinality::Map => {
+                    let (name, value) = self.map_entry(field, wire, depth + 1)?;
                     let map = object
                         .entry(field.name)
                         .or_insert_with(|| Value::Object(Map::new()));
@@ -162,11 +163,11 @@ impl Reader<'_, '_, '_> {
                         map.insert(name, value);
                     }
                 }
-                Kept::Pointer | Kept::Value | Kept::Always => {
-                    let value = self.value(field, wired, depth)?;
-                    let is_nothing =
-                        value.is_null() || field.kept == Kept::Value && self.is_zero(field, &value);
-                    if is_nothing {
+                Cardinality::Pointer | Cardinality::Value | Cardinality::Always => {
+                    let value = self.value(field, wire, depth)?;
+                    let is_unset = value.is_null()
+                        || field.cardinality == Cardinality::Value && self.is_zero(field, &value);
+                    if is_unset {
                         object.remove(field.name);
                     } else {
                         object.insert(field.name, value);
@@ -177,129 +178,131 @@ impl Reader<'_, '_, '_> {
         Ok(())
     }
 
-    /// Numbers may be packed, many in one field, though Go does not write them so.
+    /// Decodes a repeated field. Packed encoding is accepted, although Go does not produce it.
     fn items(
         &mut self,
         field: &Field,
-        wired: Wired<'_>,
+        wire: WireValue<'_>,
         depth: usize,
         list: &mut Vec<Value>,
     ) -> Result<(), String> {
-        let is_packed = matches!(field.of, Type::Boolean | Type::Integer { .. });
-        let Wired::Bytes(mut packed) = wired else {
-            list.push(self.value(field, wired, depth)?);
+        let is_packed = matches!(field.ty, Type::Boolean | Type::Integer { .. });
+        let WireValue::Bytes(mut packed) = wire else {
+            list.push(self.value(field, wire, depth)?);
             return Ok(());
         };
         if !is_packed {
-            list.push(self.value(field, wired, depth)?);
+            list.push(self.value(field, wire, depth)?);
             return Ok(());
         }
         while !packed.is_empty() {
             let (number, length) = wire::varint(packed)?;
-            list.push(self.value(field, Wired::Varint(number), depth)?);
+            list.push(self.value(field, WireValue::Varint(number), depth)?);
             packed = &packed[length..];
         }
         Ok(())
     }
 
-    /// An entry of a map: a message with a name and a value. If one is missing, it is empty.
-    fn member(
+    /// Decodes a map entry. A missing key or value defaults to its zero value.
+    fn map_entry(
         &mut self,
         field: &Field,
-        wired: Wired<'_>,
+        wire: WireValue<'_>,
         depth: usize,
     ) -> Result<(String, Value), String> {
-        let Wired::Bytes(entry) = wired else {
-            return Err(wrong_type(field, wired));
+        let WireValue::Bytes(entry) = wire else {
+            return Err(wrong_type(field, wire));
         };
         let mut name = String::new();
         let mut value = None;
-        for part in Fields::of(entry) {
+        for part in Fields::new(entry) {
             match part? {
-                (1, Wired::Bytes(text)) => name = lossy(text),
-                (2, wired) => value = Some(self.value(field, wired, depth)?),
+                (1, WireValue::Bytes(text)) => name = lossy(text),
+                (2, wire) => value = Some(self.value(field, wire, depth)?),
                 _ => {}
             }
         }
-        let value = match (value, field.of) {
+        let value = match (value, field.ty) {
             (Some(value), _) => value,
             (None, Type::Boolean | Type::Integer { .. }) => {
-                self.value(field, Wired::Varint(0), depth)?
+                self.value(field, WireValue::Varint(0), depth)?
             }
-            (None, Type::Number) => self.value(field, Wired::Eight(0), depth)?,
-            (None, _) => self.value(field, Wired::Bytes(&[]), depth)?,
+            (None, Type::Number) => self.value(field, WireValue::Fixed64(0), depth)?,
+            (None, _) => self.value(field, WireValue::Bytes(&[]), depth)?,
         };
         Ok((name, value))
     }
 
-    fn value(&mut self, field: &Field, wired: Wired<'_>, depth: usize) -> Result<Value, String> {
-        Ok(match (field.of, wired) {
-            (Type::Boolean, Wired::Varint(value)) => (value != 0).into(),
-            (Type::Integer { is_long: true }, Wired::Varint(value)) => value.cast_signed().into(),
-            (Type::Integer { is_long: false }, Wired::Varint(value)) => {
+    fn value(&mut self, field: &Field, wire: WireValue<'_>, depth: usize) -> Result<Value, String> {
+        Ok(match (field.ty, wire) {
+            (Type::Boolean, WireValue::Varint(value)) => (value != 0).into(),
+            (Type::Integer { is_int64: true }, WireValue::Varint(value)) => {
+                value.cast_signed().into()
+            }
+            (Type::Integer { is_int64: false }, WireValue::Varint(value)) => {
                 #[expect(
                     clippy::cast_possible_truncation,
-                    reason = "the upper half only repeats the sign"
+                    reason = "the upper half is sign extension"
                 )]
                 let value = value as i32;
                 value.into()
             }
-            (Type::Number, Wired::Eight(bits)) => float(f64::from_bits(bits))
+            (Type::Number, WireValue::Fixed64(bits)) => float(f64::from_bits(bits))
                 .ok_or_else(|| format!("json: unsupported value in {}", field.name))?,
-            (Type::Text, Wired::Bytes(text)) => lossy(text).into(),
-            (Type::Bytes, Wired::Bytes(bytes)) => STANDARD.encode(bytes).into(),
-            (Type::Message(place), Wired::Bytes(bytes)) => self.message(place, bytes, depth)?,
-            _ => return Err(wrong_type(field, wired)),
+            (Type::Text, WireValue::Bytes(text)) => lossy(text).into(),
+            (Type::Bytes, WireValue::Bytes(bytes)) => STANDARD.encode(bytes).into(),
+            (Type::Message(index), WireValue::Bytes(bytes)) => self.message(index, bytes, depth)?,
+            _ => return Err(wrong_type(field, wire)),
         })
     }
 
-    /// A message in its form in JSON; null if it is empty.
-    fn message(&mut self, place: usize, bytes: &[u8], depth: usize) -> Result<Value, String> {
-        match self.table.message(place).form {
-            Form::Object => {
+    /// Decodes a message to its JSON form, which may be null if the message is empty.
+    fn message(&mut self, index: usize, bytes: &[u8], depth: usize) -> Result<Value, String> {
+        match self.table.message(index).json_form {
+            JsonForm::Object => {
                 let mut object = Map::new();
-                self.object(place, bytes, depth + 1, &mut object)?;
+                self.object(index, bytes, depth + 1, &mut object)?;
                 Ok(Value::Object(object))
             }
-            Form::Items => {
+            JsonForm::Items => {
                 let mut object = Map::new();
-                self.object(place, bytes, depth + 1, &mut object)?;
+                self.object(index, bytes, depth + 1, &mut object)?;
                 Ok(object
                     .remove("items")
                     .unwrap_or_else(|| Value::Array(Vec::new())))
             }
-            Form::SchemaOr => {
+            JsonForm::SchemaOr => {
                 let mut object = Map::new();
-                self.object(place, bytes, depth + 1, &mut object)?;
+                self.object(index, bytes, depth + 1, &mut object)?;
                 let names = ["schema", "jSONSchemas", "property", "allows"];
-                let there = names.into_iter().find_map(|name| object.remove(name));
-                Ok(there.unwrap_or(Value::Null))
+                let present = names.into_iter().find_map(|name| object.remove(name));
+                Ok(present.unwrap_or(Value::Null))
             }
-            Form::Time => time(bytes, Precision::Seconds),
-            Form::MicroTime => time(bytes, Precision::Microseconds),
-            Form::Quantity => amount(bytes),
-            Form::IntOrString => int_or_string(bytes),
-            Form::Raw => self.raw(bytes, depth + 1),
+            JsonForm::Time => time(bytes, Precision::Seconds),
+            JsonForm::MicroTime => time(bytes, Precision::Microseconds),
+            JsonForm::Quantity => quantity_value(bytes),
+            JsonForm::IntOrString => int_or_string(bytes),
+            JsonForm::Raw => self.raw(bytes, depth + 1),
         }
     }
 
-    /// JSON as it was written.
+    /// Decodes a message that embeds raw JSON.
     fn raw(&mut self, bytes: &[u8], depth: usize) -> Result<Value, String> {
         let mut raw: &[u8] = &[];
-        for field in Fields::of(bytes) {
-            if let (1, Wired::Bytes(bytes)) = field? {
+        for field in Fields::new(bytes) {
+            if let (1, WireValue::Bytes(bytes)) = field? {
                 raw = bytes;
             }
         }
         if raw.is_empty() {
             return Ok(Value::Null);
         }
-        json::read_any(raw, self.schemas, depth, self.findings)
+        json::read_any(raw, self.schemas, depth, self.errors)
     }
 
-    /// Whether a field has the zero value of Go's type.
+    /// Returns whether a field holds its Go type's zero value.
     fn is_zero(&self, field: &Field, value: &Value) -> bool {
-        let is_quantity = matches!(field.of, Type::Message(place) if self.table.message(place).form == Form::Quantity);
+        let is_quantity = matches!(field.ty, Type::Message(index) if self.table.message(index).json_form == JsonForm::Quantity);
         match value {
             Value::Null => true,
             Value::Bool(value) => !value,
@@ -311,13 +314,13 @@ impl Reader<'_, '_, '_> {
     }
 }
 
-/// A number as Go writes it in JSON: without a point if it is whole. `None` if JSON has no such number.
+/// Converts a float like Go's JSON encoder, which omits a zero fraction. Returns `None` for NaN and infinities.
 fn float(value: f64) -> Option<Value> {
-    const EXACT: f64 = 9_007_199_254_740_992.0;
-    if value.fract() == 0.0 && value.abs() < EXACT {
+    const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_992.0;
+    if value.fract() == 0.0 && value.abs() < MAX_SAFE_INTEGER {
         #[expect(
             clippy::cast_possible_truncation,
-            reason = "it is whole and small enough"
+            reason = "the value is an integer within range"
         )]
         return Some((value as i64).into());
     }
@@ -328,25 +331,25 @@ fn lossy(text: &[u8]) -> String {
     String::from_utf8_lossy(text).into_owned()
 }
 
-fn wrong_type(field: &Field, wired: Wired<'_>) -> String {
+fn wrong_type(field: &Field, wire: WireValue<'_>) -> String {
     format!(
         "proto: wrong wireType = {} for field {}",
-        wired.number(),
+        wire.number(),
         field.name
     )
 }
 
-/// Bytes as Go prints them.
+/// Formats bytes as Go prints them.
 fn go_bytes(bytes: &[u8]) -> String {
     let numbers: Vec<String> = bytes.iter().map(u8::to_string).collect();
     format!("[{}]", numbers.join(" "))
 }
 
-/// The numbers in the fields 1 and 2 of a message, at these places.
+/// Returns the varint fields 1 and 2 of a message, indexed by field number.
 fn numbers(bytes: &[u8]) -> Result<[u64; 3], String> {
     let mut numbers = [0; 3];
-    for field in Fields::of(bytes) {
-        if let (number @ 1..=2, Wired::Varint(value)) = field? {
+    for field in Fields::new(bytes) {
+        if let (number @ 1..=2, WireValue::Varint(value)) = field? {
             numbers[number as usize] = value;
         }
     }
@@ -373,18 +376,18 @@ fn time(bytes: &[u8], precision: Precision) -> Result<Value, String> {
     Ok(time.write(precision).into())
 }
 
-fn amount(bytes: &[u8]) -> Result<Value, String> {
-    let mut amount = String::new();
-    for field in Fields::of(bytes) {
-        if let (1, Wired::Bytes(text)) = field? {
-            amount = lossy(text);
+fn quantity_value(bytes: &[u8]) -> Result<Value, String> {
+    let mut quantity_value = String::new();
+    for field in Fields::new(bytes) {
+        if let (1, WireValue::Bytes(text)) = field? {
+            quantity_value = lossy(text);
         }
     }
-    if amount.is_empty() {
+    if quantity_value.is_empty() {
         return Ok("0".into());
     }
-    quantity::check(&amount)?;
-    Ok(amount.into())
+    quantity::check(&quantity_value)?;
+    Ok(quantity_value.into())
 }
 
 fn int_or_string(bytes: &[u8]) -> Result<Value, String> {
@@ -392,13 +395,13 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, String> {
     if kind == 0 {
         #[expect(
             clippy::cast_possible_truncation,
-            reason = "the upper half only repeats the sign"
+            reason = "the upper half is sign extension"
         )]
         return Ok((number as i32).into());
     }
     let mut text = String::new();
-    for field in Fields::of(bytes) {
-        if let (3, Wired::Bytes(bytes)) = field? {
+    for field in Fields::new(bytes) {
+        if let (3, WireValue::Bytes(bytes)) = field? {
             text = lossy(bytes);
         }
     }

@@ -1,33 +1,33 @@
-//! What the fields of Kubernetes' protobuf messages are in JSON: `data/protobuf.txt`, which `import protobuf` makes.
+//! Maps Kubernetes' protobuf messages to JSON, using `data/protobuf.txt`, which `import protobuf` generates.
 //!
-//! The file has a line `package` for what follows, a line `message` for each message, and for each of its fields a
-//! line with the number in protobuf, the name in JSON, how it is kept, its type, and the type's name in Go if that
-//! says more. A line `items` is a message that is a list in JSON.
+//! A `package` line applies to the lines after it. A `message` line is followed by one line per field: field number,
+//! JSON name, cardinality, type, and the Go type name if it differs. An `items` line declares a message that is a list
+//! in JSON.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-const TEXT: &str = include_str!("../../../../data/protobuf.txt");
+const TABLE: &str = include_str!("../../../../data/protobuf.txt");
 
 /// All messages.
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    places: HashMap<String, usize>,
+    indices: HashMap<String, usize>,
     messages: Vec<Message>,
 }
 
-/// A message, with the name of its definition.
+/// A message type, with its OpenAPI schema name.
 #[derive(Debug)]
 pub(crate) struct Message {
     pub(crate) name: String,
-    pub(crate) form: Form,
+    pub(crate) json_form: JsonForm,
     /// Sorted by number.
     fields: Vec<Field>,
 }
 
-/// What a message is in JSON.
+/// The JSON representation of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum JsonForm {
     /// An object of its fields.
     Object,
     /// The list in its only field.
@@ -36,9 +36,9 @@ pub(crate) enum Form {
     MicroTime,
     Quantity,
     IntOrString,
-    /// The JSON in its only field.
+    /// The raw JSON in its only field.
     Raw,
-    /// A schema, or the value that is there instead of one.
+    /// A schema or its alternative, as in `JSONSchemaPropsOrBool`.
     SchemaOr,
 }
 
@@ -46,84 +46,86 @@ pub(crate) enum Form {
 pub(crate) struct Field {
     pub(crate) number: u32,
     pub(crate) name: &'static str,
-    pub(crate) kept: Kept,
-    pub(crate) of: Type,
-    /// The type as Go prints it.
+    pub(crate) cardinality: Cardinality,
+    pub(crate) ty: Type,
+    /// The Go type name.
     go_type: Option<&'static str>,
 }
 
-/// How a field is kept.
+/// The cardinality and presence semantics of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kept {
-    /// It is only written if it is set, so a zero is a real value.
+pub(crate) enum Cardinality {
+    /// Encoded only if set, so zero is a meaningful value.
     Pointer,
-    /// It is always written, so a zero means that it is not set.
+    /// Always encoded, so zero means unset.
     Value,
-    /// It is always written, and JSON always has it, too.
+    /// Always encoded, and always present in JSON.
     Always,
-    /// Any number of values.
+    /// A repeated field.
     List,
-    /// Any number of values with names.
+    /// A map field.
     Map,
-    /// Its fields belong to the outer message.
+    /// An embedded struct, whose fields JSON flattens into the outer object.
     Inline,
 }
 
-/// Of what type a value is.
+/// The type of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Type {
     Boolean,
     Integer {
-        is_long: bool,
+        is_int64: bool,
     },
     Number,
     Text,
     Bytes,
-    /// The place of a message.
+    /// A message, by its table index.
     Message(usize),
 }
 
 impl Table {
     /// The table that ships with the binary.
     pub(crate) fn builtin() -> &'static Self {
-        static BUILTIN: LazyLock<Table> = LazyLock::new(|| Table::read(TEXT));
+        static BUILTIN: LazyLock<Table> = LazyLock::new(|| Table::parse(TABLE));
         &BUILTIN
     }
 
-    /// Reads the file. Lines that are damaged are left out; a test sees to it that there are none.
-    fn read(text: &'static str) -> Self {
+    /// Parses the table. Malformed lines are skipped; a test checks that there are none.
+    fn parse(text: &'static str) -> Self {
         let mut table = Self::default();
         let mut package = "";
-        let mut place = 0;
+        let mut index = 0;
         for line in text.lines() {
             let words: Vec<&'static str> = line.split(' ').collect();
             match words[..] {
                 ["package", name] => package = name,
-                ["message", name] => place = table.place(package, name),
+                ["message", name] => index = table.index(package, name),
                 ["items", name] => {
-                    place = table.place(package, name);
-                    table.messages[place].form = Form::Items;
+                    index = table.index(package, name);
+                    table.messages[index].json_form = JsonForm::Items;
                     let items = Field {
                         number: 1,
                         name: "items",
-                        kept: Kept::List,
-                        of: Type::Text,
+                        cardinality: Cardinality::List,
+                        ty: Type::Text,
                         go_type: None,
                     };
-                    table.messages[place].fields.push(items);
+                    table.messages[index].fields.push(items);
                 }
-                [number, name, kept, of, ..] => {
-                    let (Ok(number), Some(kept)) = (number.parse(), kept_as(kept)) else {
+                [number, name, cardinality, ty, ..] => {
+                    let (Ok(number), Some(cardinality)) =
+                        (number.parse(), parse_cardinality(cardinality))
+                    else {
                         continue;
                     };
                     let field = Field {
                         number,
                         name,
-                        kept,
-                        of: table.type_of(package, of),
+                        cardinality,
+                        ty: table.type_of(package, ty),
                         go_type: words.get(4).copied(),
                     };
-                    table.messages[place].fields.push(field);
+                    table.messages[index].fields.push(field);
                 }
                 _ => {}
             }
@@ -134,87 +136,87 @@ impl Table {
         table
     }
 
-    /// The place of a message. If it is not known yet, it gets one.
-    fn place(&mut self, package: &str, name: &str) -> usize {
+    /// Returns the index of a message, adding it if necessary.
+    fn index(&mut self, package: &str, name: &str) -> usize {
         let name = match name.contains('.') {
             true => name.to_owned(),
             false => format!("{package}.{name}"),
         };
-        if let Some(place) = self.places.get(&name) {
-            return *place;
+        if let Some(index) = self.indices.get(&name) {
+            return *index;
         }
-        let form = match name.rsplit('.').next() {
-            Some("Time") => Form::Time,
-            Some("MicroTime") => Form::MicroTime,
-            Some("Quantity") => Form::Quantity,
-            Some("IntOrString") => Form::IntOrString,
-            Some("RawExtension" | "FieldsV1" | "JSON") => Form::Raw,
+        let json_form = match name.rsplit('.').next() {
+            Some("Time") => JsonForm::Time,
+            Some("MicroTime") => JsonForm::MicroTime,
+            Some("Quantity") => JsonForm::Quantity,
+            Some("IntOrString") => JsonForm::IntOrString,
+            Some("RawExtension" | "FieldsV1" | "JSON") => JsonForm::Raw,
             Some(
                 "JSONSchemaPropsOrArray" | "JSONSchemaPropsOrBool" | "JSONSchemaPropsOrStringArray",
-            ) => Form::SchemaOr,
-            _ => Form::Object,
+            ) => JsonForm::SchemaOr,
+            _ => JsonForm::Object,
         };
         self.messages.push(Message {
             name: name.clone(),
-            form,
+            json_form,
             fields: Vec::new(),
         });
-        self.places.insert(name, self.messages.len() - 1);
+        self.indices.insert(name, self.messages.len() - 1);
         self.messages.len() - 1
     }
 
     fn type_of(&mut self, package: &str, name: &str) -> Type {
         match name {
             "bool" => Type::Boolean,
-            "int32" => Type::Integer { is_long: false },
-            "int64" => Type::Integer { is_long: true },
+            "int32" => Type::Integer { is_int64: false },
+            "int64" => Type::Integer { is_int64: true },
             "float64" => Type::Number,
             "string" => Type::Text,
             "bytes" => Type::Bytes,
-            message => Type::Message(self.place(package, message)),
+            message => Type::Message(self.index(package, message)),
         }
     }
 
-    /// The message of a definition.
+    /// Returns the index of the message with this schema name.
     pub(crate) fn named(&self, name: &str) -> Option<usize> {
-        self.places.get(name).copied()
+        self.indices.get(name).copied()
     }
 
-    pub(crate) fn message(&self, place: usize) -> &Message {
-        &self.messages[place]
+    pub(crate) fn message(&self, index: usize) -> &Message {
+        &self.messages[index]
     }
 
-    /// How many messages there are. Their places are the numbers below.
+    /// Returns the number of messages.
     pub(crate) fn len(&self) -> usize {
         self.messages.len()
     }
 
-    /// The Go structs that a field is embedded in, from the outside in. Empty if the message itself has the field.
+    /// Returns the embedded Go structs that contain a field, outermost first. Empty for a direct field.
     pub(crate) fn embedding(&self, message: &str, field: &str) -> Vec<&str> {
-        let place = self.named(message);
-        place
-            .and_then(|place| self.path(place, field))
+        let index = self.named(message);
+        index
+            .and_then(|index| self.path(index, field))
             .map(|(path, _)| path)
             .unwrap_or_default()
     }
 
-    /// The type of a field as Go prints it, if that is more than its shape.
+    /// Returns the Go type name of a field if it is a named type.
     pub(crate) fn go_type(&self, message: &str, field: &str) -> Option<&'static str> {
         let (_, field) = self.path(self.named(message)?, field)?;
         field.go_type
     }
 
     /// Finds a field, also in embedded structs. No struct is embedded in itself.
-    fn path(&self, place: usize, name: &str) -> Option<(Vec<&str>, &Field)> {
-        let fields = &self.messages[place].fields;
-        if let Some(own) = fields
+    fn path(&self, index: usize, name: &str) -> Option<(Vec<&str>, &Field)> {
+        let fields = &self.messages[index].fields;
+        if let Some(direct) = fields
             .iter()
-            .find(|field| field.name == name && field.kept != Kept::Inline)
+            .find(|field| field.name == name && field.cardinality != Cardinality::Inline)
         {
-            return Some((Vec::new(), own));
+            return Some((Vec::new(), direct));
         }
         fields.iter().find_map(|field| {
-            let (Kept::Inline, Type::Message(inner)) = (field.kept, field.of) else {
+            let (Cardinality::Inline, Type::Message(inner)) = (field.cardinality, field.ty) else {
                 return None;
             };
             let (mut path, found) = self.path(inner, name)?;
@@ -225,28 +227,28 @@ impl Table {
 }
 
 impl Message {
-    /// All fields, by their numbers.
+    /// Returns all fields, sorted by number.
     pub(crate) fn fields(&self) -> &[Field] {
         &self.fields
     }
 
-    /// A field by its number.
+    /// Looks up a field by number.
     pub(crate) fn field(&self, number: u32) -> Option<&Field> {
-        let place = self
+        let index = self
             .fields
             .binary_search_by_key(&number, |field| field.number);
-        place.ok().map(|place| &self.fields[place])
+        index.ok().map(|index| &self.fields[index])
     }
 }
 
-fn kept_as(word: &str) -> Option<Kept> {
+fn parse_cardinality(word: &str) -> Option<Cardinality> {
     Some(match word {
-        "pointer" => Kept::Pointer,
-        "value" => Kept::Value,
-        "always" => Kept::Always,
-        "list" => Kept::List,
-        "map" => Kept::Map,
-        "inline" => Kept::Inline,
+        "pointer" => Cardinality::Pointer,
+        "value" => Cardinality::Value,
+        "always" => Cardinality::Always,
+        "list" => Cardinality::List,
+        "map" => Cardinality::Map,
+        "inline" => Cardinality::Inline,
         _ => return None,
     })
 }
@@ -254,14 +256,14 @@ fn kept_as(word: &str) -> Option<Kept> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scheme::schema::{Schemas, documents};
+    use crate::scheme::schema::{Models, documents};
 
-    /// All names that a message has in JSON.
-    fn names(table: &Table, place: usize) -> Vec<&'static str> {
-        let fields = table.messages[place].fields.iter();
+    /// Returns the JSON names of all fields of a message.
+    fn names(table: &Table, index: usize) -> Vec<&'static str> {
+        let fields = table.messages[index].fields.iter();
         let mut names: Vec<&str> = fields
-            .flat_map(|field| match (field.kept, field.of) {
-                (Kept::Inline, Type::Message(inner)) => names(table, inner),
+            .flat_map(|field| match (field.cardinality, field.ty) {
+                (Cardinality::Inline, Type::Message(inner)) => names(table, inner),
                 _ => vec![field.name],
             })
             .collect();
@@ -274,39 +276,48 @@ mod tests {
         let table = Table::builtin();
         let documents = documents();
         for (definition, document) in &documents {
-            let Some(place) = table.named(definition) else {
-                // In Go, and so in the table, it is another name of the one in v1.
+            let Some(index) = table.named(definition) else {
+                // In Go, and thus in the table, this is an alias of the v1 type.
                 assert_eq!(
                     definition,
                     "io.k8s.api.admissionregistration.v1alpha1.MatchCondition"
                 );
                 continue;
             };
-            // Nobody sends this one: it is the answer of `/version`.
-            if table.message(place).form != Form::Object || definition.ends_with("version.Info") {
+            // The response of `/version` is never sent as protobuf.
+            if table.message(index).json_form != JsonForm::Object
+                || definition.ends_with("version.Info")
+            {
                 continue;
             }
-            let of_document = document["properties"].as_object();
-            let of_document = of_document.into_iter().flat_map(|fields| fields.keys());
-            let mut names = names(table, place);
-            // The envelope has these two.
-            let own: Vec<&str> = of_document
+            let schema_fields = document["properties"].as_object();
+            let schema_fields = schema_fields.into_iter().flat_map(|fields| fields.keys());
+            let mut names = names(table, index);
+            // These two are in the envelope.
+            let expected: Vec<&str> = schema_fields
                 .map(|name| name.as_str())
                 .filter(|name| !matches!(*name, "apiVersion" | "kind") || names.contains(name))
                 .collect();
-            names.retain(|name| own.contains(name) || !matches!(*name, "apiVersion" | "kind"));
-            assert_eq!(names, own, "{definition}");
+            names.retain(|name| expected.contains(name) || !matches!(*name, "apiVersion" | "kind"));
+            assert_eq!(names, expected, "{definition}");
         }
     }
 
     #[test]
-    fn every_line_of_the_table_is_read() {
-        let lines = TEXT
+    fn every_line_of_the_table_is_parsed() {
+        let lines = TABLE
             .lines()
             .filter(|line| line.starts_with(|first: char| first.is_ascii_digit()));
         let table = Table::builtin();
-        let items = table.messages.iter().filter(|one| one.form == Form::Items);
-        let fields: usize = table.messages.iter().map(|one| one.fields.len()).sum();
+        let items = table
+            .messages
+            .iter()
+            .filter(|message| message.json_form == JsonForm::Items);
+        let fields: usize = table
+            .messages
+            .iter()
+            .map(|message| message.fields.len())
+            .sum();
         assert_eq!(lines.count(), fields - items.count());
         for message in &table.messages {
             let numbers = message.fields.windows(2);
@@ -315,9 +326,13 @@ mod tests {
                 "{}",
                 message.name
             );
-            let is_empty = message.fields.is_empty() && message.form == Form::Object;
-            let is_known = Schemas::builtin().named(&message.name).is_some();
-            assert!(!is_empty || is_known, "{} is nowhere", message.name);
+            let is_empty = message.fields.is_empty() && message.json_form == JsonForm::Object;
+            let is_known = Models::builtin().by_name(&message.name).is_some();
+            assert!(
+                !is_empty || is_known,
+                "{} is referenced but not declared",
+                message.name
+            );
         }
     }
 }

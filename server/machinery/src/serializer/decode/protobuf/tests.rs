@@ -1,11 +1,11 @@
-//! Bodies as clients send them.
+//! Tests of the protobuf decoder, with hand-built and recorded bodies.
 
 use super::*;
 use crate::json::json;
 use crate::meta::status::Status;
-use crate::serializer::decode::{Decoded, Media, decode};
+use crate::serializer::decode::{Decoded, MediaType, decode};
 
-/// A field with bytes, written by hand.
+/// Encodes a length-delimited field.
 fn bytes(number: u32, content: &[u8]) -> Vec<u8> {
     let mut field = varint(u64::from(number) << 3 | 2);
     field.extend(varint(content.len() as u64));
@@ -13,7 +13,7 @@ fn bytes(number: u32, content: &[u8]) -> Vec<u8> {
     field
 }
 
-/// A field with a number, written by hand.
+/// Encodes a varint field.
 fn number(number: u32, value: i64) -> Vec<u8> {
     let mut field = varint(u64::from(number) << 3);
     field.extend(varint(value.cast_unsigned()));
@@ -42,14 +42,14 @@ fn envelope(version: &str, kind: &str, message: &[u8]) -> Vec<u8> {
 }
 
 fn read_as(definition: &str, body: &[u8]) -> Result<Decoded, Status> {
-    let schemas = Schemas::builtin();
-    let definition = schemas.named(definition).unwrap();
-    decode(Media::Protobuf, body, schemas, Some(definition))
+    let schemas = Models::builtin();
+    let definition = schemas.by_name(definition).unwrap();
+    decode(MediaType::Protobuf, body, schemas, Some(definition))
 }
 
 fn value(definition: &str, version: &str, kind: &str, message: &[u8]) -> Value {
     let decoded = read_as(definition, &envelope(version, kind, message)).unwrap();
-    assert_eq!(decoded.faults, Vec::<String>::new());
+    assert_eq!(decoded.strict_errors, Vec::<String>::new());
     decoded.value
 }
 
@@ -69,13 +69,16 @@ fn zeros_are_kept_only_for_pointers() {
     ]
     .concat();
     let message = [bytes(1, &metadata), bytes(2, &spec), bytes(3, b"")].concat();
-    let kept = json!({
+    let expected = json!({
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {"name": "web"},
         "spec": {"replicas": 0, "selector": {}, "template": {}},
     });
-    assert_eq!(value(DEPLOYMENT, "apps/v1", "Deployment", &message), kept);
+    assert_eq!(
+        value(DEPLOYMENT, "apps/v1", "Deployment", &message),
+        expected
+    );
 }
 
 #[test]
@@ -89,7 +92,7 @@ fn delete_options_keep_a_grace_period_of_zero() {
     ]
     .concat();
     let options = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions";
-    let kept = json!({
+    let expected = json!({
         "apiVersion": "policy/v1beta1",
         "kind": "DeleteOptions",
         "gracePeriodSeconds": 0,
@@ -99,7 +102,7 @@ fn delete_options_keep_a_grace_period_of_zero() {
     });
     assert_eq!(
         value(options, "policy/v1beta1", "DeleteOptions", &message),
-        kept
+        expected
     );
 }
 
@@ -235,7 +238,7 @@ fn schemas_of_custom_resources_decode() {
         "CustomResourceDefinition",
         &message,
     );
-    let kept = json!({
+    let expected = json!({
         "items": {"type": "string"},
         "additionalProperties": {},
         "additionalItems": false,
@@ -244,7 +247,7 @@ fn schemas_of_custom_resources_decode() {
     });
     assert_eq!(
         read["spec"]["versions"][0]["schema"]["openAPIV3Schema"],
-        kept
+        expected
     );
 }
 
@@ -256,16 +259,16 @@ fn unknown_fields_are_reported() {
     ]
     .concat();
     let decoded = read_as(DEPLOYMENT, &envelope("apps/v1", "Deployment", &message)).unwrap();
-    let faults = [
+    let strict_errors = [
         "unknown protobuf field 99 of io.k8s.api.apps.v1.Deployment",
         "unknown protobuf field 98 of io.k8s.api.apps.v1.DeploymentSpec",
     ];
-    assert_eq!(decoded.faults, faults);
+    assert_eq!(decoded.strict_errors, strict_errors);
     assert_eq!(decoded.value["spec"], json!({"replicas": 2}));
 }
 
 #[test]
-fn a_body_without_an_envelope_is_refused() {
+fn body_without_an_envelope_is_rejected() {
     let status = read_as(DEPLOYMENT, b"{\"kind\":\"Deployment\"}").unwrap_err();
     assert_eq!(
         status.message,
@@ -295,8 +298,8 @@ fn a_body_is_decoded_as_the_kind_that_it_names() {
 }
 
 #[test]
-fn damaged_messages_are_refused() {
-    for (message, why) in [
+fn malformed_messages_are_rejected() {
+    for (message, reason) in [
         (number(2, 1), "proto: wrong wireType = 0 for field spec"),
         (vec![0x12, 5, 1], "unexpected EOF"),
         (vec![0x12], "unexpected EOF"),
@@ -305,7 +308,7 @@ fn damaged_messages_are_refused() {
     ] {
         let status = read_as(DEPLOYMENT, &envelope("apps/v1", "Deployment", &message)).unwrap_err();
         let start = "Deployment in version \"v1\" cannot be handled as a Deployment: ";
-        assert_eq!(status.message.strip_prefix(start), Some(why));
+        assert_eq!(status.message.strip_prefix(start), Some(reason));
     }
     let mut schema = Vec::new();
     for _ in 0..5_000 {
@@ -338,7 +341,7 @@ fn protobuf_may_not_be_nested_deeper_than_json() {
     for (nest, levels) in [(not, 1), (all_of, 2), (properties, 2)] {
         let mut deepest = 0;
         let mut schema = Vec::new();
-        for count in 0..DEPTH_LIMIT + 5 {
+        for count in 0..MAX_DEPTH + 5 {
             let version = bytes(2, &bytes(7, &bytes(4, &bytes(1, &schema))));
             let body = envelope(
                 "apiextensions.k8s.io/v1",
@@ -351,18 +354,18 @@ fn protobuf_may_not_be_nested_deeper_than_json() {
             };
             deepest = count;
             let text = read.value.to_string();
-            let schemas = Schemas::builtin();
-            let named = schemas.named(definition);
-            let again = decode(Media::Json, text.as_bytes(), schemas, named);
+            let schemas = Models::builtin();
+            let named = schemas.by_name(definition);
+            let again = decode(MediaType::Json, text.as_bytes(), schemas, named);
             assert_eq!(again.unwrap().value, read.value, "{text}");
         }
-        // A definition has five levels above its schema: itself, spec, versions, one of them, and its schema's place.
-        let most = (DEPTH_LIMIT - 5) / levels;
-        assert!((most - 2..=most).contains(&deepest), "{deepest} of {most}");
+        // A CRD has five levels above its schema: the root, `spec`, `versions`, the version, and `schema`.
+        let max = (MAX_DEPTH - 5) / levels;
+        assert!((max - 2..=max).contains(&deepest), "{deepest} of {max}");
     }
-    // JSON within protobuf: the data of a revision is one level down.
+    // JSON embedded in protobuf: a ControllerRevision's `data` is one level deep.
     let revision = "io.k8s.api.apps.v1.ControllerRevision";
-    for (levels, fits) in [(DEPTH_LIMIT - 1, true), (DEPTH_LIMIT, false)] {
+    for (levels, fits) in [(MAX_DEPTH - 1, true), (MAX_DEPTH, false)] {
         let data = "[".repeat(levels) + &"]".repeat(levels);
         let body = envelope(
             "apps/v1",
@@ -372,9 +375,9 @@ fn protobuf_may_not_be_nested_deeper_than_json() {
         assert_eq!(read_as(revision, &body).is_ok(), fits, "{levels}");
         let json =
             format!(r#"{{"apiVersion":"apps/v1","kind":"ControllerRevision","data":{data}}}"#);
-        let schemas = Schemas::builtin();
-        let named = schemas.named(revision);
-        let read = decode(Media::Json, json.as_bytes(), schemas, named);
+        let schemas = Models::builtin();
+        let named = schemas.by_name(revision);
+        let read = decode(MediaType::Json, json.as_bytes(), schemas, named);
         assert_eq!(read.is_ok(), fits, "{levels} in JSON");
     }
 }
@@ -384,8 +387,8 @@ fn protobuf_may_not_have_more_maps_and_lists_than_json() {
     let containers = bytes(2, b"").repeat(200_000);
     let body = envelope("v1", "Pod", &bytes(2, &containers));
     let text = read_as(POD, &body).unwrap_err().message;
-    let why = "exceeded max count of 200000 maps and lists";
-    assert!(text.ends_with(why), "{text}");
+    let reason = "exceeded max count of 200000 maps and lists";
+    assert!(text.ends_with(reason), "{text}");
 }
 
 #[test]
@@ -407,16 +410,16 @@ fn decoding_a_truncated_body_never_panics() {
 
 #[test]
 fn recorded_bodies_of_kubectl_are_decoded() {
-    // What `kubectl create` and `kubectl auth can-i` of version 1.37.1 sent, and what it stands for.
+    // Bodies sent by `kubectl create` and `kubectl auth can-i` 1.37.1, each with the expected JSON.
     let recorded = include_str!("recorded.txt");
     for line in recorded.lines() {
         let mut parts = line.splitn(3, ' ');
         let definition = parts.next().unwrap();
         let body = STANDARD.decode(parts.next().unwrap()).unwrap();
-        let kept: Value = serde_json::from_str(parts.next().unwrap()).unwrap();
+        let expected: Value = serde_json::from_str(parts.next().unwrap()).unwrap();
         let decoded = read_as(definition, &body).unwrap();
-        assert_eq!(decoded.faults, Vec::<String>::new(), "{definition}");
-        assert_eq!(decoded.value, kept);
+        assert_eq!(decoded.strict_errors, Vec::<String>::new(), "{definition}");
+        assert_eq!(decoded.value, expected);
     }
     assert_eq!(recorded.lines().count(), 11);
 }

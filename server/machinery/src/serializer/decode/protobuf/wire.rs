@@ -1,69 +1,70 @@
-//! Protobuf's wire format: fields as they follow each other.
+//! The protobuf wire format.
 
-/// A field as it is on the wire.
+/// A field value as encoded on the wire.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Wired<'b> {
-    /// A number of any length.
+pub(super) enum WireValue<'b> {
     Varint(u64),
-    /// Eight bytes.
-    Eight(u64),
-    /// Any number of bytes.
+    Fixed64(u64),
+    /// A length-delimited value.
     Bytes(&'b [u8]),
-    /// Four bytes, which no field of Kubernetes has.
-    Four,
+    /// Not used by any Kubernetes field.
+    Fixed32,
 }
 
-impl Wired<'_> {
-    /// As protobuf numbers them.
+impl WireValue<'_> {
+    /// Returns the wire type number.
     pub(super) fn number(self) -> u8 {
         match self {
             Self::Varint(_) => 0,
-            Self::Eight(_) => 1,
+            Self::Fixed64(_) => 1,
             Self::Bytes(_) => 2,
-            Self::Four => 5,
+            Self::Fixed32 => 5,
         }
     }
 }
 
-/// The fields of a message, by their numbers. Ends after the first error.
+/// An iterator over the field numbers and values of a message. It ends after the first error.
 pub(super) struct Fields<'b> {
     rest: &'b [u8],
 }
 
 impl<'b> Fields<'b> {
-    pub(super) fn of(message: &'b [u8]) -> Self {
+    pub(super) fn new(message: &'b [u8]) -> Self {
         Self { rest: message }
     }
 
-    fn field(&mut self) -> Result<(u32, Wired<'b>), String> {
+    fn field(&mut self) -> Result<(u32, WireValue<'b>), String> {
         let tag = self.varint()?;
         let number = u32::try_from(tag >> 3).map_err(|_| format!("proto: illegal tag {tag}"))?;
         if number == 0 {
             return Err(format!("proto: illegal tag {number} (wire type {tag})"));
         }
-        let wired = match tag & 7 {
-            0 => Wired::Varint(self.varint()?),
+        let wire = match tag & 7 {
+            0 => WireValue::Varint(self.varint()?),
             1 => {
                 let bytes = self.take(8)?;
                 let bytes = bytes.iter().rev();
-                Wired::Eight(bytes.fold(0, |value, byte| value << 8 | u64::from(*byte)))
+                WireValue::Fixed64(bytes.fold(0, |value, byte| value << 8 | u64::from(*byte)))
             }
             2 => {
                 let length = self.varint()?;
-                let length = usize::try_from(length).map_err(|_| end())?;
-                Wired::Bytes(self.take(length)?)
+                let length = usize::try_from(length).map_err(|_| unexpected_eof())?;
+                WireValue::Bytes(self.take(length)?)
             }
             5 => {
                 self.take(4)?;
-                Wired::Four
+                WireValue::Fixed32
             }
             other => return Err(format!("proto: illegal wireType {other}")),
         };
-        Ok((number, wired))
+        Ok((number, wire))
     }
 
     fn take(&mut self, length: usize) -> Result<&'b [u8], String> {
-        let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(end)?;
+        let (taken, rest) = self
+            .rest
+            .split_at_checked(length)
+            .ok_or_else(unexpected_eof)?;
         self.rest = rest;
         Ok(taken)
     }
@@ -76,7 +77,7 @@ impl<'b> Fields<'b> {
 }
 
 impl<'b> Iterator for Fields<'b> {
-    type Item = Result<(u32, Wired<'b>), String>;
+    type Item = Result<(u32, WireValue<'b>), String>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.rest.is_empty() {
@@ -90,21 +91,21 @@ impl<'b> Iterator for Fields<'b> {
     }
 }
 
-/// A number of any length, and how many bytes it is long.
+/// Decodes a varint. Returns its value and its length in bytes.
 pub(super) fn varint(bytes: &[u8]) -> Result<(u64, usize), String> {
     let mut value = 0;
-    for (place, byte) in bytes.iter().enumerate() {
-        if place == 10 {
+    for (index, byte) in bytes.iter().enumerate() {
+        if index == 10 {
             return Err("proto: integer overflow".to_owned());
         }
-        value |= u64::from(byte & 0x7f) << (7 * place);
+        value |= u64::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
-            return Ok((value, place + 1));
+            return Ok((value, index + 1));
         }
     }
-    Err(end())
+    Err(unexpected_eof())
 }
 
-fn end() -> String {
+fn unexpected_eof() -> String {
     "unexpected EOF".to_owned()
 }

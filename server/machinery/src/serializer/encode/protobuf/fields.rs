@@ -1,8 +1,7 @@
-//! Turns the fields of an object into protobuf while JSON is read, without a tree in between.
+//! Transcodes JSON to protobuf in one pass, without building a tree.
 //!
-//! JSON has fields in the order of their names, and protobuf in that of their numbers. So the fields of a message are
-//! written into a buffer as they come, and copied in their right order once the message is complete. The messages in it
-//! are written into a second buffer in the meantime, those in them into the first again, and so on.
+//! JSON fields are sorted by name and protobuf fields by number. A message's fields are therefore buffered as they
+//! arrive and copied out in order once it is complete. Nested messages alternate between two buffers.
 
 use std::fmt;
 
@@ -12,26 +11,26 @@ use serde::Deserialize as _;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::plan::{Field, One, Plan, Span, varint, varint_length};
+use super::plan::{Field, Plan, Span, WireField, varint, varint_length};
 use crate::meta::time::{Precision, Time};
-use crate::serializer::decode::protobuf::table::{Form, Kept, Type};
+use crate::serializer::decode::protobuf::table::{Cardinality, JsonForm, Type};
 
-/// Seconds of Go's zero time: the beginning of the year 1.
+/// Go's zero time (the start of the year 1), in seconds since the Unix epoch.
 const ZERO_TIME: i64 = -62_135_596_800;
 
-/// Buffers for the parts of one object.
+/// Scratch buffers for encoding one object.
 #[derive(Debug, Default)]
 pub(super) struct Buffers {
     bytes: [Vec<u8>; 2],
-    /// The fields of all messages that are not complete yet.
+    /// The field spans of all pending messages.
     spans: Vec<Span>,
 }
 
-/// A message whose fields have been read.
+/// A message whose fields are buffered but not yet written out.
 #[derive(Clone, Copy)]
-pub(super) struct Open {
+pub(super) struct PendingMessage {
     plan: &'static Plan,
-    /// Which buffer has its fields, and where they begin.
+    /// The buffer that holds its fields, and their start offset.
     buffer: usize,
     from: usize,
     first: usize,
@@ -43,10 +42,10 @@ impl Buffers {
         self.spans.clear();
     }
 
-    fn open(&mut self, plan: &'static Plan, buffer: usize) -> Open {
+    fn begin(&mut self, plan: &'static Plan, buffer: usize) -> PendingMessage {
         let first = self.spans.len();
-        self.spans.resize(first + plan.places, Span::UNSET);
-        Open {
+        self.spans.resize(first + plan.slots, Span::UNSET);
+        PendingMessage {
             plan,
             buffer,
             from: self.bytes[buffer].len(),
@@ -54,67 +53,67 @@ impl Buffers {
         }
     }
 
-    /// Reads the fields of a message. Those that protobuf does not have are skipped.
+    /// Reads the fields of a message, skipping those that protobuf does not define.
     pub(super) fn read<'de, A: MapAccess<'de>>(
         &mut self,
         plan: &'static Plan,
         buffer: usize,
         mut map: A,
-    ) -> Result<Open, A::Error> {
-        let open = self.open(plan, buffer);
+    ) -> Result<PendingMessage, A::Error> {
+        let pending = self.begin(plan, buffer);
         let mut next = 0;
-        while let Some(field) = map.next_key_seed(Name(plan, &mut next))? {
+        while let Some(field) = map.next_key_seed(FieldName(plan, &mut next))? {
             match field {
                 Some(field) => {
                     let from = self.bytes[buffer].len();
                     if map.next_value_seed(self.value(field, buffer))? {
-                        self.set(open, field, from);
+                        self.set(pending, field, from);
                     }
                 }
                 None => drop(map.next_value::<IgnoredAny>()?),
             }
         }
-        Ok(open)
+        Ok(pending)
     }
 
     fn value(&mut self, field: &Field, buffer: usize) -> Value<'_> {
         Value {
             buffers: self,
             buffer,
-            kept: field.kept,
-            one: field.one,
+            cardinality: field.cardinality,
+            wire_field: field.wire_field,
         }
     }
 
-    /// Notes that a field has been written.
-    fn set(&mut self, open: Open, field: &Field, from: usize) {
-        let to = self.bytes[open.buffer].len();
-        self.spans[open.first + field.place] = Span { from, to };
+    /// Records the span of a field that has just been written.
+    fn set(&mut self, pending: PendingMessage, field: &Field, from: usize) {
+        let to = self.bytes[pending.buffer].len();
+        self.spans[pending.first + field.index] = Span { from, to };
     }
 
-    pub(super) fn length(&self, open: Open) -> usize {
-        open.plan.length(&self.spans[open.first..])
+    pub(super) fn length(&self, pending: PendingMessage) -> usize {
+        pending.plan.length(&self.spans[pending.first..])
     }
 
-    /// Writes a message whose fields have been read, without its tag and length.
-    pub(super) fn write(&self, open: Open, out: &mut Vec<u8>) {
-        let from = &self.bytes[open.buffer];
-        open.plan.write(&self.spans[open.first..], from, out);
+    /// Writes a buffered message, without its tag and length.
+    pub(super) fn write(&self, pending: PendingMessage, out: &mut Vec<u8>) {
+        let from = &self.bytes[pending.buffer];
+        pending.plan.write(&self.spans[pending.first..], from, out);
     }
 
-    /// Completes a message: it becomes a field in the other buffer.
-    fn close(&mut self, open: Open, tag: u32) {
-        let length = self.length(open);
+    /// Finishes a message by writing it as a field to the other buffer.
+    fn close(&mut self, pending: PendingMessage, tag: u32) {
+        let length = self.length(pending);
         let [first, second] = &mut self.bytes;
-        let (from, out) = in_order(first, second, open.buffer);
+        let (from, out) = in_order(first, second, pending.buffer);
         varint(tag.into(), out);
         varint(length as u64, out);
-        open.plan.write(&self.spans[open.first..], from, out);
-        from.truncate(open.from);
-        self.spans.truncate(open.first);
+        pending.plan.write(&self.spans[pending.first..], from, out);
+        from.truncate(pending.from);
+        self.spans.truncate(pending.first);
     }
 
-    /// A buffer, and the other one.
+    /// Returns the given buffer and the other one.
     fn pair(&mut self, buffer: usize) -> (&mut Vec<u8>, &mut Vec<u8>) {
         let [first, second] = &mut self.bytes;
         in_order(first, second, buffer)
@@ -128,10 +127,10 @@ fn in_order<T>(first: T, second: T, begin: usize) -> (T, T) {
     }
 }
 
-/// Finds the field of a name.
-struct Name<'n>(&'static Plan, &'n mut usize);
+/// Deserializes a field name and looks up the field.
+struct FieldName<'n>(&'static Plan, &'n mut usize);
 
-impl<'de> DeserializeSeed<'de> for Name<'_> {
+impl<'de> DeserializeSeed<'de> for FieldName<'_> {
     type Value = Option<&'static Field>;
 
     fn deserialize<D: Deserializer<'de>>(self, source: D) -> Result<Self::Value, D::Error> {
@@ -139,11 +138,11 @@ impl<'de> DeserializeSeed<'de> for Name<'_> {
     }
 }
 
-impl Visitor<'_> for Name<'_> {
+impl Visitor<'_> for FieldName<'_> {
     type Value = Option<&'static Field>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the name of a field")
+        formatter.write_str("a field name")
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<Self::Value, E> {
@@ -151,10 +150,10 @@ impl Visitor<'_> for Name<'_> {
     }
 }
 
-/// Writes the name of an entry of a map.
-struct Key<'b>(&'b mut Vec<u8>);
+/// Encodes the key of a map entry.
+struct MapKey<'b>(&'b mut Vec<u8>);
 
-impl<'de> DeserializeSeed<'de> for Key<'_> {
+impl<'de> DeserializeSeed<'de> for MapKey<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, source: D) -> Result<(), D::Error> {
@@ -162,11 +161,11 @@ impl<'de> DeserializeSeed<'de> for Key<'_> {
     }
 }
 
-impl Visitor<'_> for Key<'_> {
+impl Visitor<'_> for MapKey<'_> {
     type Value = ();
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("the name of an entry")
+        formatter.write_str("a map key")
     }
 
     fn visit_str<E: Error>(self, name: &str) -> Result<(), E> {
@@ -175,13 +174,13 @@ impl Visitor<'_> for Key<'_> {
     }
 }
 
-/// Writes the value of a field, or one of its values. It returns whether there is any. Null is none, and neither is a value
-/// of a wrong type: one odd object must not spoil a whole list.
+/// Encodes a field value or one element of it, and returns whether anything was written. Nulls and values of the wrong
+/// type are skipped, so that one bad object does not fail a whole list.
 struct Value<'b> {
     buffers: &'b mut Buffers,
     buffer: usize,
-    kept: Kept,
-    one: One,
+    cardinality: Cardinality,
+    wire_field: WireField,
 }
 
 impl Value<'_> {
@@ -189,21 +188,20 @@ impl Value<'_> {
         &mut self.buffers.bytes[self.buffer]
     }
 
-    /// Whether many values are expected.
-    fn is_many(&self) -> bool {
-        matches!(self.kept, Kept::List | Kept::Map)
+    fn is_repeated(&self) -> bool {
+        matches!(self.cardinality, Cardinality::List | Cardinality::Map)
     }
 
-    /// What a message is in JSON; `None` for other values.
-    fn form(&self) -> Option<Form> {
-        match self.one.of {
-            Type::Message(place) if !self.is_many() => Some(Plan::of(place).form),
+    /// Returns the JSON form of a singular message field, and `None` for other fields.
+    fn json_form(&self) -> Option<JsonForm> {
+        match self.wire_field.ty {
+            Type::Message(index) if !self.is_repeated() => Some(Plan::get(index).json_form),
             _ => None,
         }
     }
 
     fn integer(mut self, value: i64) -> bool {
-        let tag = self.one.tag.into();
+        let tag = self.wire_field.tag.into();
         let out = self.out();
         varint(tag, out);
         varint(value.cast_unsigned(), out);
@@ -211,7 +209,7 @@ impl Value<'_> {
     }
 
     fn float(mut self, value: f64) -> bool {
-        let tag = self.one.tag.into();
+        let tag = self.wire_field.tag.into();
         let out = self.out();
         varint(tag, out);
         out.extend(value.to_le_bytes());
@@ -219,14 +217,14 @@ impl Value<'_> {
     }
 
     fn text(&mut self, text: &[u8]) -> bool {
-        let tag = self.one.tag;
+        let tag = self.wire_field.tag;
         bytes(tag, text, self.out());
         true
     }
 
-    /// A message whose only field has these bytes: an amount, or JSON as it is.
+    /// Encodes a message with these bytes as its only field: a quantity or raw JSON.
     fn wrapped(&mut self, content: &[u8]) -> bool {
-        let tag = self.one.tag.into();
+        let tag = self.wire_field.tag.into();
         let out = self.out();
         varint(tag, out);
         varint(bytes_length(content) as u64, out);
@@ -234,9 +232,9 @@ impl Value<'_> {
         true
     }
 
-    /// A number or a text, as `IntOrString` has them.
-    fn either(mut self, number: i64, text: Option<&str>) -> bool {
-        let tag = self.one.tag.into();
+    /// Encodes an `IntOrString`.
+    fn int_or_string(mut self, number: i64, text: Option<&str>) -> bool {
+        let tag = self.wire_field.tag.into();
         let number = number.cast_unsigned();
         let text = text.map(str::as_bytes);
         let length = 3 + varint_length(number) + bytes_length(text.unwrap_or_default());
@@ -257,7 +255,7 @@ impl Value<'_> {
             Precision::Seconds => (time.seconds, 0),
             Precision::Microseconds => (time.seconds, time.nanoseconds / 1000 * 1000),
         };
-        let tag = self.one.tag.into();
+        let tag = self.wire_field.tag.into();
         let out = self.out();
         varint(tag, out);
         if (seconds, nanoseconds) == (ZERO_TIME, 0) {
@@ -274,39 +272,39 @@ impl Value<'_> {
         true
     }
 
-    /// A message around a single field, which JSON does not have: a list, or a schema and what may stand for it.
-    fn around<E>(
+    /// Encodes a wrapper message that has no counterpart in JSON: around a list, or a schema or its alternative.
+    fn wrapper<E>(
         self,
         field: Option<&Field>,
         write: impl FnOnce(Value<'_>) -> Result<bool, E>,
     ) -> Result<bool, E> {
-        let (Type::Message(place), Some(field)) = (self.one.of, field) else {
+        let (Type::Message(index), Some(field)) = (self.wire_field.ty, field) else {
             return Ok(false);
         };
         let Self {
             buffers,
             buffer,
-            one,
+            wire_field,
             ..
         } = self;
-        let open = buffers.open(Plan::of(place), buffer ^ 1);
-        write(buffers.value(field, open.buffer))?;
-        buffers.set(open, field, open.from);
-        // Whoever has a schema allows it.
-        if let Some(allows) = open.plan.field("allows", &mut 0)
+        let pending = buffers.begin(Plan::get(index), buffer ^ 1);
+        write(buffers.value(field, pending.buffer))?;
+        buffers.set(pending, field, pending.from);
+        // A schema implies `allows: true`.
+        if let Some(allows) = pending.plan.field("allows", &mut 0)
             && field.name == "schema"
         {
-            let from = buffers.bytes[open.buffer].len();
-            buffers.value(allows, open.buffer).integer(1);
-            buffers.set(open, allows, from);
+            let from = buffers.bytes[pending.buffer].len();
+            buffers.value(allows, pending.buffer).integer(1);
+            buffers.set(pending, allows, from);
         }
-        buffers.close(open, one.tag);
+        buffers.close(pending, wire_field.tag);
         Ok(true)
     }
 
     fn named(&self, name: &str) -> Option<&'static Field> {
-        match self.one.of {
-            Type::Message(place) => Plan::of(place).field(name, &mut 0),
+        match self.wire_field.ty {
+            Type::Message(index) => Plan::get(index).field(name, &mut 0),
             _ => None,
         }
     }
@@ -316,7 +314,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
     type Value = bool;
 
     fn deserialize<D: Deserializer<'de>>(mut self, source: D) -> Result<bool, D::Error> {
-        if self.form() != Some(Form::Raw) {
+        if self.json_form() != Some(JsonForm::Raw) {
             return source.deserialize_any(self);
         }
         let raw = <&RawValue>::deserialize(source)?.get().as_bytes();
@@ -339,22 +337,22 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_bool<E: Error>(self, value: bool) -> Result<bool, E> {
-        match self.one.of {
-            Type::Boolean if !self.is_many() => Ok(self.integer(value.into())),
-            _ if self.form() == Some(Form::SchemaOr) => {
+        match self.wire_field.ty {
+            Type::Boolean if !self.is_repeated() => Ok(self.integer(value.into())),
+            _ if self.json_form() == Some(JsonForm::SchemaOr) => {
                 let allows = self.named("allows");
-                self.around(allows, |allows| Ok(allows.integer(value.into())))
+                self.wrapper(allows, |allows| Ok(allows.integer(value.into())))
             }
             _ => Ok(false),
         }
     }
 
     fn visit_i64<E: Error>(mut self, value: i64) -> Result<bool, E> {
-        match (self.one.of, self.form()) {
-            (Type::Integer { .. }, _) if !self.is_many() => Ok(self.integer(value)),
-            (Type::Number, _) if !self.is_many() => Ok(self.float(value as f64)),
-            (_, Some(Form::IntOrString)) => Ok(self.either(value, None)),
-            (_, Some(Form::Quantity)) => Ok(self.wrapped(value.to_string().as_bytes())),
+        match (self.wire_field.ty, self.json_form()) {
+            (Type::Integer { .. }, _) if !self.is_repeated() => Ok(self.integer(value)),
+            (Type::Number, _) if !self.is_repeated() => Ok(self.float(value as f64)),
+            (_, Some(JsonForm::IntOrString)) => Ok(self.int_or_string(value, None)),
+            (_, Some(JsonForm::Quantity)) => Ok(self.wrapped(value.to_string().as_bytes())),
             _ => Ok(false),
         }
     }
@@ -364,106 +362,109 @@ impl<'de> Visitor<'de> for Value<'_> {
     }
 
     fn visit_f64<E: Error>(mut self, value: f64) -> Result<bool, E> {
-        match (self.one.of, self.form()) {
-            (Type::Number, _) if !self.is_many() => Ok(self.float(value)),
-            (_, Some(Form::Quantity)) => Ok(self.wrapped(value.to_string().as_bytes())),
+        match (self.wire_field.ty, self.json_form()) {
+            (Type::Number, _) if !self.is_repeated() => Ok(self.float(value)),
+            (_, Some(JsonForm::Quantity)) => Ok(self.wrapped(value.to_string().as_bytes())),
             _ => Ok(false),
         }
     }
 
     fn visit_str<E: Error>(mut self, text: &str) -> Result<bool, E> {
-        match (self.one.of, self.form()) {
-            (Type::Text, _) if !self.is_many() => Ok(self.text(text.as_bytes())),
-            (Type::Bytes, _) if !self.is_many() => {
+        match (self.wire_field.ty, self.json_form()) {
+            (Type::Text, _) if !self.is_repeated() => Ok(self.text(text.as_bytes())),
+            (Type::Bytes, _) if !self.is_repeated() => {
                 let decoded = STANDARD.decode(text);
                 Ok(decoded.is_ok_and(|decoded| self.text(&decoded)))
             }
-            (_, Some(Form::Quantity)) => Ok(self.wrapped(text.as_bytes())),
-            (_, Some(Form::IntOrString)) => Ok(self.either(0, Some(text))),
-            (_, Some(Form::Time)) => Ok(self.time(text, Precision::Seconds)),
-            (_, Some(Form::MicroTime)) => Ok(self.time(text, Precision::Microseconds)),
+            (_, Some(JsonForm::Quantity)) => Ok(self.wrapped(text.as_bytes())),
+            (_, Some(JsonForm::IntOrString)) => Ok(self.int_or_string(0, Some(text))),
+            (_, Some(JsonForm::Time)) => Ok(self.time(text, Precision::Seconds)),
+            (_, Some(JsonForm::MicroTime)) => Ok(self.time(text, Precision::Microseconds)),
             _ => Ok(false),
         }
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<bool, A::Error> {
-        if let Some(Form::Items | Form::SchemaOr) = self.form()
-            && let Type::Message(place) = self.one.of
+        if let Some(JsonForm::Items | JsonForm::SchemaOr) = self.json_form()
+            && let Type::Message(index) = self.wire_field.ty
         {
-            return self.around(Plan::of(place).list(), |list| list.visit_seq(items));
+            return self.wrapper(Plan::get(index).list(), |list| list.visit_seq(items));
         }
-        if self.kept != Kept::List {
+        if self.cardinality != Cardinality::List {
             while items.next_element::<IgnoredAny>()?.is_some() {}
             return Ok(false);
         }
         let Self {
             buffers,
             buffer,
-            one,
+            wire_field,
             ..
         } = self;
         loop {
             let item = Value {
                 buffers: &mut *buffers,
                 buffer,
-                kept: Kept::Always,
-                one,
+                cardinality: Cardinality::Always,
+                wire_field,
             };
             match items.next_element_seed(item)? {
                 Some(true) => {}
-                Some(false) => one.write_zero(&mut buffers.bytes[buffer]),
+                Some(false) => wire_field.write_zero(&mut buffers.bytes[buffer]),
                 None => return Ok(true),
             }
         }
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<bool, A::Error> {
-        match (self.form(), self.one.of) {
-            (Some(Form::SchemaOr), _) => {
+        match (self.json_form(), self.wire_field.ty) {
+            (Some(JsonForm::SchemaOr), _) => {
                 let schema = self.named("schema");
-                return self.around(schema, |schema| schema.visit_map(map));
+                return self.wrapper(schema, |schema| schema.visit_map(map));
             }
-            (Some(Form::Object), Type::Message(place)) => {
+            (Some(JsonForm::Object), Type::Message(index)) => {
                 let inner = self.buffer ^ 1;
-                let open = self.buffers.read(Plan::of(place), inner, map)?;
-                self.buffers.close(open, self.one.tag);
+                let pending = self.buffers.read(Plan::get(index), inner, map)?;
+                self.buffers.close(pending, self.wire_field.tag);
                 return Ok(true);
             }
-            _ if self.kept != Kept::Map => {
+            _ if self.cardinality != Cardinality::Map => {
                 while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
                 return Ok(false);
             }
             _ => {}
         }
         let (buffers, inner) = (self.buffers, self.buffer ^ 1);
-        let value = One::new(2, self.one.of);
+        let value = WireField::new(2, self.wire_field.ty);
         let from = buffers.bytes[inner].len();
-        while map.next_key_seed(Key(&mut buffers.bytes[inner]))?.is_some() {
+        while map
+            .next_key_seed(MapKey(&mut buffers.bytes[inner]))?
+            .is_some()
+        {
             let seed = Value {
                 buffers: &mut *buffers,
                 buffer: inner,
-                kept: Kept::Always,
-                one: value,
+                cardinality: Cardinality::Always,
+                wire_field: value,
             };
             if !map.next_value_seed(seed)? {
                 value.write_zero(&mut buffers.bytes[inner]);
             }
             let (entry, out) = buffers.pair(inner);
-            bytes(self.one.tag, &entry[from..], out);
+            bytes(self.wire_field.tag, &entry[from..], out);
             entry.truncate(from);
         }
         Ok(true)
     }
 }
 
-/// Appends a field with bytes.
+/// Appends a length-delimited field.
 pub(crate) fn bytes(tag: u32, content: &[u8], out: &mut Vec<u8>) {
     varint(tag.into(), out);
     varint(content.len() as u64, out);
     out.extend_from_slice(content);
 }
 
-/// How long a field with these bytes is, if its tag takes one byte.
+/// Returns the encoded length of a length-delimited field with a one-byte tag.
 pub(super) fn bytes_length(content: &[u8]) -> usize {
     1 + varint_length(content.len() as u64) + content.len()
 }

@@ -1,10 +1,10 @@
-//! Writes objects as protobuf, from the JSON that other clients get, in the bytes of Kubernetes' own encoder.
+//! Encodes JSON objects as protobuf, byte for byte like Kubernetes' encoder.
 //!
-//! `plan` says how each message is written, and `fields` writes it while the JSON is read. Here is what comes around a
-//! message: an envelope with its kind, or a frame with an event of a watch.
+//! `plan` describes the layout of each message, and `fields` transcodes it. This module adds the framing: the envelope
+//! with the kind, and watch event frames.
 //!
-//! The JSON must be what the server stores or sends: with no more white space than needed, and with amounts in their
-//! canonical form. Entries of maps keep their order, which is sorted there as it is in upstream's bytes.
+//! The input must be JSON as the server stores or sends it: compact, with canonical quantities. Map entries keep their
+//! order, which is sorted in that JSON as in upstream's encoding.
 
 mod fields;
 mod plan;
@@ -16,47 +16,47 @@ use std::fmt;
 use std::sync::LazyLock;
 
 pub(crate) use fields::bytes;
-use fields::{Buffers, Open, bytes_length};
+use fields::{Buffers, PendingMessage, bytes_length};
 pub(crate) use plan::varint;
 use plan::{Plan, varint_length};
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, Visitor};
 
-use crate::scheme::schema::Schemas;
+use crate::scheme::schema::Models;
 use crate::serializer::decode::protobuf::MAGIC;
 use crate::serializer::decode::protobuf::table::Table;
 
-/// The end of an envelope: the message is neither compressed nor in another format.
-pub const END: [u8; 4] = [0x1a, 0, 0x22, 0];
+/// The end of an envelope: empty `contentEncoding` and `contentType` fields.
+pub const ENVELOPE_SUFFIX: [u8; 4] = [0x1a, 0, 0x22, 0];
 
-/// A kind as protobuf has it: its message, and how envelopes name it.
+/// The protobuf message type of a kind.
 #[derive(Debug)]
-pub struct Typed {
-    /// The beginning of an envelope.
+pub struct MessageType {
+    /// The envelope prefix: the magic number and the type metadata.
     head: Box<[u8]>,
     plan: &'static Plan,
 }
 
-impl Typed {
-    /// A kind by its names. `None` if it has no message: custom kinds and tables are only sent as JSON.
+impl MessageType {
+    /// Looks up a kind. Returns `None` if it has no message type: custom resources and tables are only served as JSON.
     #[must_use]
-    pub fn of(api_version: &str, kind: &str) -> Option<&'static Self> {
-        static KNOWN: LazyLock<HashMap<String, Typed>> = LazyLock::new(|| {
-            let listed = Schemas::builtin().kinds();
+    pub fn for_kind(api_version: &str, kind: &str) -> Option<&'static Self> {
+        static KNOWN: LazyLock<HashMap<String, MessageType>> = LazyLock::new(|| {
+            let listed = Models::builtin().kinds();
             let known = listed.map(|[group, version, kind, name]| match group {
                 "" => (version.to_owned(), kind, name.to_owned()),
                 _ => (format!("{group}/{version}"), kind, name.to_owned()),
             });
-            // Upstream publishes no schemas of these.
+            // Upstream publishes no schemas for these.
             let metadata = ["PartialObjectMetadata", "PartialObjectMetadataList"].map(|kind| {
                 let name = format!("io.k8s.apimachinery.pkg.apis.meta.v1.{kind}");
                 ("meta.k8s.io/v1".to_owned(), kind, name)
             });
             let typed = |(version, kind, name): (String, &str, String)| {
-                let place = Table::builtin().named(&name)?;
+                let index = Table::builtin().named(&name)?;
                 Some((
                     format!("{version} {kind}"),
-                    Typed::new(&version, kind, place),
+                    MessageType::new(&version, kind, index),
                 ))
             };
             known.chain(metadata).filter_map(typed).collect()
@@ -64,40 +64,40 @@ impl Typed {
         KNOWN.get(&[api_version, " ", kind].concat())
     }
 
-    fn new(api_version: &str, kind: &str, place: usize) -> Self {
-        let mut names = Vec::new();
-        bytes(0x0a, api_version.as_bytes(), &mut names);
-        bytes(0x12, kind.as_bytes(), &mut names);
+    fn new(api_version: &str, kind: &str, index: usize) -> Self {
+        let mut type_meta = Vec::new();
+        bytes(0x0a, api_version.as_bytes(), &mut type_meta);
+        bytes(0x12, kind.as_bytes(), &mut type_meta);
         let mut head = MAGIC.to_vec();
-        bytes(0x0a, &names, &mut head);
+        bytes(0x0a, &type_meta, &mut head);
         Self {
             head: head.into(),
-            plan: Plan::of(place),
+            plan: Plan::get(index),
         }
     }
 
-    /// The kind that an object names.
+    /// Looks up the kind that an object declares.
     #[must_use]
-    pub fn named_by(json: &[u8]) -> Option<&'static Self> {
+    pub fn for_object(json: &[u8]) -> Option<&'static Self> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]
-        struct Names {
+        struct TypeMeta {
             api_version: String,
             kind: String,
         }
-        if let Some((version, kind)) = first_names(json) {
-            return Self::of(version, kind);
+        if let Some((version, kind)) = leading_type_meta(json) {
+            return Self::for_kind(version, kind);
         }
-        let names: Names = serde_json::from_slice(json).ok()?;
-        Self::of(&names.api_version, &names.kind)
+        let type_meta: TypeMeta = serde_json::from_slice(json).ok()?;
+        Self::for_kind(&type_meta.api_version, &type_meta.kind)
     }
 
-    /// How long an envelope around a message becomes.
-    fn enveloped(&self, length: usize) -> usize {
-        self.head.len() + 1 + varint_length(length as u64) + length + END.len()
+    /// Returns the length of the envelope for a message of this length.
+    fn envelope_length(&self, length: usize) -> usize {
+        self.head.len() + 1 + varint_length(length as u64) + length + ENVELOPE_SUFFIX.len()
     }
 
-    /// Appends an envelope up to its message.
+    /// Appends the part of the envelope that precedes the message.
     fn begin(&self, length: usize, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.head);
         out.push(0x12);
@@ -105,8 +105,8 @@ impl Typed {
     }
 }
 
-/// Version and kind of an object that begins with them, as stored ones do: then the rest need not be read.
-fn first_names(json: &[u8]) -> Option<(&str, &str)> {
+/// Returns `apiVersion` and `kind` if the object starts with them, as stored objects do. This avoids parsing the rest.
+fn leading_type_meta(json: &[u8]) -> Option<(&str, &str)> {
     fn name(text: &[u8]) -> Option<(&str, &[u8])> {
         let end = text.iter().position(|byte| b"\"\\".contains(byte))?;
         let (name, rest) = text.split_at(end);
@@ -117,37 +117,42 @@ fn first_names(json: &[u8]) -> Option<(&str, &str)> {
     rest.starts_with(b"\"").then_some((version, kind))
 }
 
-/// Why an object cannot be written: the JSON is damaged, or no object.
+/// The input is malformed JSON or not an object.
 #[derive(Debug)]
-pub struct Failed(serde_json::Error);
+pub struct EncodeError(serde_json::Error);
 
-impl fmt::Display for Failed {
+impl fmt::Display for EncodeError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(formatter)
     }
 }
 
-impl std::error::Error for Failed {}
+impl std::error::Error for EncodeError {}
 
-/// Writes objects. It keeps its buffers, so use it again.
+/// A protobuf encoder. Reuse it to avoid reallocating its buffers.
 #[derive(Debug, Default)]
-pub struct Writer {
+pub struct Encoder {
     buffers: Buffers,
 }
 
-impl Writer {
-    /// Appends an object as a whole answer.
+impl Encoder {
+    /// Appends an object in its envelope, as a complete response body.
     ///
     /// # Errors
     ///
-    /// If the JSON is damaged, or no object.
-    pub fn object(&mut self, of: &Typed, json: &[u8], out: &mut Vec<u8>) -> Result<(), Failed> {
-        let open = self.read(of, json)?;
+    /// Fails if the JSON is malformed or not an object.
+    pub fn encode(
+        &mut self,
+        message_type: &MessageType,
+        json: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), EncodeError> {
+        let open = self.read(message_type, json)?;
         let length = self.buffers.length(open);
-        out.reserve(of.enveloped(length));
-        of.begin(length, out);
+        out.reserve(message_type.envelope_length(length));
+        message_type.begin(length, out);
         self.buffers.write(open, out);
-        out.extend_from_slice(&END);
+        out.extend_from_slice(&ENVELOPE_SUFFIX);
         Ok(())
     }
 
@@ -155,77 +160,86 @@ impl Writer {
     ///
     /// # Errors
     ///
-    /// If the JSON is damaged, or no object.
-    pub fn item(&mut self, of: &Typed, json: &[u8], out: &mut Vec<u8>) -> Result<(), Failed> {
-        let open = self.read(of, json)?;
+    /// Fails if the JSON is malformed or not an object.
+    pub fn encode_list_item(
+        &mut self,
+        message_type: &MessageType,
+        json: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), EncodeError> {
+        let open = self.read(message_type, json)?;
         out.push(0x12);
         varint(self.buffers.length(open) as u64, out);
         self.buffers.write(open, out);
         Ok(())
     }
 
-    /// Appends what comes before the items of a list, which are so many bytes long. After the items comes [`END`]. The
-    /// JSON is the list without its items.
+    /// Appends everything that precedes the items of a list. `json` is the list without its items, and `items` their
+    /// encoded length. The caller appends the items and then [`ENVELOPE_SUFFIX`].
     ///
     /// # Errors
     ///
-    /// If the JSON is damaged, or no object.
+    /// Fails if the JSON is malformed or not an object.
     pub fn begin_list(
         &mut self,
-        of: &Typed,
+        message_type: &MessageType,
         json: &[u8],
         items: usize,
         out: &mut Vec<u8>,
-    ) -> Result<(), Failed> {
-        let open = self.read(of, json)?;
-        of.begin(self.buffers.length(open) + items, out);
+    ) -> Result<(), EncodeError> {
+        let open = self.read(message_type, json)?;
+        message_type.begin(self.buffers.length(open) + items, out);
         self.buffers.write(open, out);
         Ok(())
     }
 
-    fn read(&mut self, of: &Typed, json: &[u8]) -> Result<Open, Failed> {
+    fn read(
+        &mut self,
+        message_type: &MessageType,
+        json: &[u8],
+    ) -> Result<PendingMessage, EncodeError> {
         self.buffers.clear();
-        // Checked as a whole, it need not be checked text by text.
-        let json =
-            std::str::from_utf8(json).map_err(|why| Failed(serde_json::Error::custom(why)))?;
+        // Validating UTF-8 once is faster than validating each string.
+        let json = std::str::from_utf8(json)
+            .map_err(|error| EncodeError(serde_json::Error::custom(error)))?;
         let mut source = serde_json::Deserializer::from_str(json);
-        let root = Root(&mut self.buffers, of.plan);
-        root.deserialize(&mut source).map_err(Failed)
+        let root = Root(&mut self.buffers, message_type.plan);
+        root.deserialize(&mut source).map_err(EncodeError)
     }
 }
 
-/// Appends an event of a watch, with its length before it. The object is from [`Writer::object`].
-pub fn event(what: &str, object: &[u8], out: &mut Vec<u8>) {
+/// Appends a length-prefixed watch event. `object` is the output of [`Encoder::encode`].
+pub fn encode_watch_event(event_type: &str, object: &[u8], out: &mut Vec<u8>) {
     let raw = bytes_length(object);
-    let event = bytes_length(what.as_bytes()) + 1 + varint_length(raw as u64) + raw;
+    let event = bytes_length(event_type.as_bytes()) + 1 + varint_length(raw as u64) + raw;
     out.reserve(4 + event);
     // No object is longer than a few megabytes.
     out.extend(u32::try_from(event).unwrap_or(u32::MAX).to_be_bytes());
-    bytes(0x0a, what.as_bytes(), out);
+    bytes(0x0a, event_type.as_bytes(), out);
     out.push(0x12);
     varint(raw as u64, out);
     bytes(0x0a, object, out);
 }
 
-/// Reads the object itself.
+/// Deserializes the top-level object.
 struct Root<'b>(&'b mut Buffers, &'static Plan);
 
 impl<'de> DeserializeSeed<'de> for Root<'_> {
-    type Value = Open;
+    type Value = PendingMessage;
 
-    fn deserialize<D: Deserializer<'de>>(self, source: D) -> Result<Open, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, source: D) -> Result<PendingMessage, D::Error> {
         source.deserialize_map(self)
     }
 }
 
 impl<'de> Visitor<'de> for Root<'_> {
-    type Value = Open;
+    type Value = PendingMessage;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Open, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<PendingMessage, A::Error> {
         self.0.read(self.1, 0, map)
     }
 }

@@ -1,51 +1,51 @@
-//! How each message is written: the table of `decode`, in the order of writing, with the bytes of fields that are not set.
+//! Encoding plans: the decoder's table in field order, with precomputed bytes for unset fields.
 //!
-//! Go's generator writes fields that nobody set, unless they are pointers, lists or maps. Their bytes are always the
-//! same, so they are made once.
+//! Go's generated code also encodes unset fields, unless they are pointers, lists or maps. Those bytes are constant, so
+//! they are computed once.
 
 use std::sync::LazyLock;
 
-use crate::serializer::decode::protobuf::table::{Form, Kept, Table, Type};
+use crate::serializer::decode::protobuf::table::{Cardinality, JsonForm, Table, Type};
 
-/// How the fields of a message are written.
+/// The encoding plan of a message.
 #[derive(Debug)]
 pub(super) struct Plan {
-    pub(super) form: Form,
-    /// By their numbers.
+    pub(super) json_form: JsonForm,
+    /// Sorted by field number.
     parts: Vec<Part>,
-    /// What is written for fields that are not set, one after another: often many in a row.
+    /// The concatenated encodings of all fields when unset, so that a run of them is copied in one step.
     unset: Vec<u8>,
-    /// All names that the message has in JSON, sorted.
+    /// All fields, sorted by JSON name.
     names: Vec<Field>,
-    /// How many fields it has, with those of embedded structs.
-    pub(super) places: usize,
+    /// The number of fields, including those of embedded structs.
+    pub(super) slots: usize,
 }
 
 #[derive(Debug)]
 enum Part {
-    /// The field at a place, and where the bytes end that stand for it if it is not set.
+    /// A field's slot, and the end of its encoding in `unset`.
     Field(usize, usize),
-    /// A message whose fields belong to the outer one in JSON: its tag, its plan, and the place of its first field.
+    /// An embedded struct, which JSON flattens: its tag, its plan, and the slot of its first field.
     Embedded(u32, usize, usize),
 }
 
-/// A field by its name in JSON.
+/// A field with its JSON name.
 #[derive(Debug)]
 pub(super) struct Field {
     pub(super) name: &'static str,
-    pub(super) place: usize,
-    pub(super) kept: Kept,
-    pub(super) one: One,
+    pub(super) index: usize,
+    pub(super) cardinality: Cardinality,
+    pub(super) wire_field: WireField,
 }
 
-/// One value as it stands on the wire.
+/// The tag and type of a single value on the wire.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct One {
+pub(super) struct WireField {
     pub(super) tag: u32,
-    pub(super) of: Type,
+    pub(super) ty: Type,
 }
 
-/// Where the bytes of a field are in a buffer.
+/// The range of a field's bytes in a buffer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     pub(super) from: usize,
@@ -53,7 +53,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// That of a field that is not set.
+    /// The span of an unset field.
     pub(super) const UNSET: Self = Self { from: 1, to: 0 };
 
     fn is_set(self) -> bool {
@@ -61,24 +61,24 @@ impl Span {
     }
 }
 
-impl One {
-    pub(super) fn new(number: u32, of: Type) -> Self {
-        let wire = match of {
+impl WireField {
+    pub(super) fn new(number: u32, ty: Type) -> Self {
+        let wire = match ty {
             Type::Boolean | Type::Integer { .. } => 0,
             Type::Number => 1,
             Type::Text | Type::Bytes | Type::Message(_) => 2,
         };
         let tag = number << 3 | wire;
-        Self { tag, of }
+        Self { tag, ty }
     }
 
     /// Writes Go's zero value.
     pub(super) fn write_zero(self, out: &mut Vec<u8>) {
         varint(self.tag.into(), out);
-        match self.of {
+        match self.ty {
             Type::Number => out.extend([0; 8]),
-            Type::Message(place) => {
-                let content = nothing(Table::builtin(), place);
+            Type::Message(index) => {
+                let content = zero_message(Table::builtin(), index);
                 varint(content.len() as u64, out);
                 out.extend(content);
             }
@@ -88,55 +88,57 @@ impl One {
 }
 
 impl Plan {
-    /// The plan of the message at a place of the table.
-    pub(super) fn of(place: usize) -> &'static Self {
+    /// Returns the plan of the message at this table index.
+    pub(super) fn get(index: usize) -> &'static Self {
         static PLANS: LazyLock<Vec<Plan>> = LazyLock::new(|| {
             let table = Table::builtin();
             (0..table.len())
-                .map(|place| Plan::make(table, place))
+                .map(|index| Plan::new(table, index))
                 .collect()
         });
-        &PLANS[place]
+        &PLANS[index]
     }
 
-    fn make(table: &'static Table, place: usize) -> Self {
-        let message = table.message(place);
+    fn new(table: &'static Table, index: usize) -> Self {
+        let message = table.message(index);
         let mut plan = Self {
-            form: message.form,
+            json_form: message.json_form,
             parts: Vec::new(),
             unset: Vec::new(),
             names: Vec::new(),
-            places: 0,
+            slots: 0,
         };
         for field in message.fields() {
-            let one = One::new(field.number, field.of);
-            if let (Kept::Inline, Type::Message(inner)) = (field.kept, field.of) {
-                let first = plan.places;
-                plan.parts.push(Part::Embedded(one.tag, inner, first));
-                let inner = Self::make(table, inner);
-                plan.places += inner.places;
+            let wire_field = WireField::new(field.number, field.ty);
+            if let (Cardinality::Inline, Type::Message(inner)) = (field.cardinality, field.ty) {
+                let first = plan.slots;
+                plan.parts
+                    .push(Part::Embedded(wire_field.tag, inner, first));
+                let inner = Self::new(table, inner);
+                plan.slots += inner.slots;
                 plan.names
                     .extend(inner.names.into_iter().map(|field| Field {
-                        place: first + field.place,
+                        index: first + field.index,
                         ..field
                     }));
                 continue;
             }
-            plan.unset.extend(unset(table, field.kept, one));
-            plan.parts.push(Part::Field(plan.places, plan.unset.len()));
+            plan.unset
+                .extend(unset(table, field.cardinality, wire_field));
+            plan.parts.push(Part::Field(plan.slots, plan.unset.len()));
             plan.names.push(Field {
                 name: field.name,
-                place: plan.places,
-                kept: field.kept,
-                one,
+                index: plan.slots,
+                cardinality: field.cardinality,
+                wire_field,
             });
-            plan.places += 1;
+            plan.slots += 1;
         }
         plan.names.sort_by_key(|field| field.name);
         plan
     }
 
-    /// Finds a field by its name. `next` is where the search begins: names mostly come in their order.
+    /// Looks up a field by name. The search starts at `next`, because names usually arrive in sorted order.
     pub(super) fn field(&self, name: &str, next: &mut usize) -> Option<&Field> {
         while let Some(field) = self.names.get(*next)
             && field.name < name
@@ -149,22 +151,24 @@ impl Plan {
             *next += 1;
             return Some(field);
         }
-        let place = self.names.binary_search_by_key(&name, |field| field.name);
-        place.ok().map(|place| &self.names[place])
+        let index = self.names.binary_search_by_key(&name, |field| field.name);
+        index.ok().map(|index| &self.names[index])
     }
 
-    /// The field that has a list, in a message that is a list in JSON.
+    /// Returns the repeated field of a message that is a list in JSON.
     pub(super) fn list(&self) -> Option<&Field> {
-        self.names.iter().find(|field| field.kept == Kept::List)
+        self.names
+            .iter()
+            .find(|field| field.cardinality == Cardinality::List)
     }
 
-    /// How long the message becomes, without its tag and length.
+    /// Returns the encoded length of the message, without its tag and length prefix.
     pub(super) fn length(&self, spans: &[Span]) -> usize {
         let (mut length, mut begin) = (0, 0);
         for part in &self.parts {
             match part {
-                Part::Field(place, end) => {
-                    let span = spans[*place];
+                Part::Field(index, end) => {
+                    let span = spans[*index];
                     length += if span.is_set() {
                         span.to - span.from
                     } else {
@@ -173,7 +177,7 @@ impl Plan {
                     begin = *end;
                 }
                 Part::Embedded(tag, plan, first) => {
-                    let inner = Self::of(*plan).length(&spans[*first..]);
+                    let inner = Self::get(*plan).length(&spans[*first..]);
                     length += varint_length((*tag).into()) + varint_length(inner as u64) + inner;
                 }
             }
@@ -181,72 +185,73 @@ impl Plan {
         length
     }
 
-    /// Writes the fields, which are in `from`, in their order.
+    /// Writes the fields buffered in `from`, in field number order.
     pub(super) fn write(&self, spans: &[Span], from: &[u8], out: &mut Vec<u8>) {
-        // The bytes of unset fields up to here are written, and those up to there are due.
-        let (mut written, mut due) = (0, 0);
+        // `unset[written..pending]` is the run of unset fields that has yet to be written.
+        let (mut written, mut pending) = (0, 0);
         for part in &self.parts {
             match part {
-                Part::Field(place, end) => {
-                    let span = spans[*place];
+                Part::Field(index, end) => {
+                    let span = spans[*index];
                     if span.is_set() {
-                        out.extend_from_slice(&self.unset[written..due]);
+                        out.extend_from_slice(&self.unset[written..pending]);
                         out.extend_from_slice(&from[span.from..span.to]);
                         written = *end;
                     }
-                    due = *end;
+                    pending = *end;
                 }
                 Part::Embedded(tag, plan, first) => {
-                    out.extend_from_slice(&self.unset[written..due]);
-                    written = due;
-                    let (plan, spans) = (Self::of(*plan), &spans[*first..]);
+                    out.extend_from_slice(&self.unset[written..pending]);
+                    written = pending;
+                    let (plan, spans) = (Self::get(*plan), &spans[*first..]);
                     varint((*tag).into(), out);
                     varint(plan.length(spans) as u64, out);
                     plan.write(spans, from, out);
                 }
             }
         }
-        out.extend_from_slice(&self.unset[written..due]);
+        out.extend_from_slice(&self.unset[written..pending]);
     }
 }
 
-/// What is written for a field that is not set.
-fn unset(table: &Table, kept: Kept, one: One) -> Vec<u8> {
-    let is_slice = match one.of {
+/// Returns the encoding of an unset field.
+fn unset(table: &Table, cardinality: Cardinality, wire_field: WireField) -> Vec<u8> {
+    let is_slice = match wire_field.ty {
         Type::Bytes => true,
-        Type::Message(place) => table.message(place).form == Form::Items,
+        Type::Message(index) => table.message(index).json_form == JsonForm::Items,
         _ => false,
     };
     let mut out = Vec::new();
-    if matches!(kept, Kept::Value | Kept::Always) && !is_slice {
-        one.write_zero(&mut out);
+    if matches!(cardinality, Cardinality::Value | Cardinality::Always) && !is_slice {
+        wire_field.write_zero(&mut out);
     }
     out
 }
 
-/// A message of which nothing is set, without its tag and length. Go's structs only contain themselves by pointers.
-fn nothing(table: &Table, place: usize) -> Vec<u8> {
-    let message = table.message(place);
-    match message.form {
-        Form::Time | Form::MicroTime | Form::Raw | Form::Items => Vec::new(),
-        Form::Quantity => vec![0x0a, 1, b'0'],
-        Form::IntOrString => vec![0x08, 0, 0x10, 0, 0x1a, 0],
-        Form::Object | Form::SchemaOr => {
+/// Encodes a message with no fields set, without tag and length. This terminates because Go structs recurse only
+/// through pointers.
+fn zero_message(table: &Table, index: usize) -> Vec<u8> {
+    let message = table.message(index);
+    match message.json_form {
+        JsonForm::Time | JsonForm::MicroTime | JsonForm::Raw | JsonForm::Items => Vec::new(),
+        JsonForm::Quantity => vec![0x0a, 1, b'0'],
+        JsonForm::IntOrString => vec![0x08, 0, 0x10, 0, 0x1a, 0],
+        JsonForm::Object | JsonForm::SchemaOr => {
             let mut out = Vec::new();
             for field in message.fields() {
-                let one = One::new(field.number, field.of);
-                let kept = match field.kept {
-                    Kept::Inline => Kept::Value,
-                    kept => kept,
+                let wire_field = WireField::new(field.number, field.ty);
+                let cardinality = match field.cardinality {
+                    Cardinality::Inline => Cardinality::Value,
+                    cardinality => cardinality,
                 };
-                out.extend(unset(table, kept, one));
+                out.extend(unset(table, cardinality, wire_field));
             }
             out
         }
     }
 }
 
-/// Appends a number of any length.
+/// Appends a varint.
 pub(crate) fn varint(mut number: u64, out: &mut Vec<u8>) {
     while number >= 0x80 {
         out.push(number.to_le_bytes()[0] | 0x80);
@@ -255,7 +260,7 @@ pub(crate) fn varint(mut number: u64, out: &mut Vec<u8>) {
     out.push(number.to_le_bytes()[0]);
 }
 
-/// How many bytes a number takes.
+/// Returns the encoded length of a varint.
 pub(super) fn varint_length(number: u64) -> usize {
     (number | 1).ilog2() as usize / 7 + 1
 }

@@ -1,25 +1,24 @@
-//! The bytes are those of Kubernetes' own encoder.
+//! Checks that the output matches Kubernetes' encoder byte for byte.
 
 use std::io::Read as _;
 
 use super::*;
 use crate::json::{Value, json};
-use crate::serializer::decode::{Media, decode};
+use crate::serializer::decode::{MediaType, decode};
 
-/// JSON of objects, and the protobuf that apimachinery 0.37.2 made of it. Of each kind there is one object with nothing
-/// set, one whose pointers point to zeros, one with half of its fields, and one with all of them; then come metadata
-/// and events of a watch. Each part has its length in front.
-const WRITTEN: &[u8] = include_bytes!("written.gz");
+/// Pairs of JSON and the protobuf that apimachinery 0.37.2 produced from it, each length-prefixed. Every kind has four
+/// objects: empty, with pointers to zero values, half populated, and fully populated. Metadata and watch events follow.
+const RECORDED: &[u8] = include_bytes!("written.gz");
 
 fn written() -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut all = Vec::new();
-    let mut source = flate2::read::GzDecoder::new(WRITTEN);
+    let mut source = flate2::read::GzDecoder::new(RECORDED);
     source.read_to_end(&mut all).unwrap();
     let mut rest = &all[..];
     let mut part = || {
-        let (length, behind) = rest.split_first_chunk::<4>()?;
-        let (part, behind) = behind.split_at(u32::from_be_bytes(*length) as usize);
-        rest = behind;
+        let (length, tail) = rest.split_first_chunk::<4>()?;
+        let (part, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
+        rest = tail;
         Some(part.to_vec())
     };
     std::iter::from_fn(|| Some((part()?, part()?))).collect()
@@ -27,13 +26,15 @@ fn written() -> Vec<(Vec<u8>, Vec<u8>)> {
 
 fn write(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
-    let of = Typed::named_by(json).unwrap();
-    Writer::default().object(of, json, &mut out).unwrap();
+    let message_type = MessageType::for_object(json).unwrap();
+    Encoder::default()
+        .encode(message_type, json, &mut out)
+        .unwrap();
     out
 }
 
 #[test]
-fn the_bytes_are_the_same_as_upstreams() {
+fn encoding_matches_upstream_byte_for_byte() {
     #[derive(Deserialize)]
     struct Event<'j> {
         r#type: String,
@@ -42,26 +43,26 @@ fn the_bytes_are_the_same_as_upstreams() {
     }
     let written = written();
     assert_eq!(written.len(), 77 * 4 + 4);
-    let mut writer = Writer::default();
-    let mut wrong = Vec::new();
+    let mut encoder = Encoder::default();
+    let mut mismatches = Vec::new();
     for (json, bytes) in &written {
         let mut out = Vec::new();
         if json.starts_with(b"{\"type\"") {
             let event: Event<'_> = serde_json::from_slice(json).unwrap();
             let object = event.object.get().as_bytes();
-            let of = Typed::named_by(object).unwrap();
+            let message_type = MessageType::for_object(object).unwrap();
             let mut encoded = Vec::new();
-            writer.object(of, object, &mut encoded).unwrap();
-            super::event(&event.r#type, &encoded, &mut out);
+            encoder.encode(message_type, object, &mut encoded).unwrap();
+            encode_watch_event(&event.r#type, &encoded, &mut out);
         } else {
             let text = String::from_utf8_lossy(json);
-            let of = Typed::named_by(json).unwrap_or_else(|| panic!("{text}"));
-            let done = writer.object(of, json, &mut out);
-            done.unwrap_or_else(|why| panic!("{why}: {text}"));
+            let message_type = MessageType::for_object(json).unwrap_or_else(|| panic!("{text}"));
+            let done = encoder.encode(message_type, json, &mut out);
+            done.unwrap_or_else(|error| panic!("{error}: {text}"));
         }
         if out != *bytes {
             let pairs = out.iter().zip(bytes);
-            let same = pairs.take_while(|(mine, theirs)| mine == theirs).count();
+            let same = pairs.take_while(|(ours, theirs)| ours == theirs).count();
             let near = |bytes: &[u8]| {
                 let end = bytes.len().min(same + 40);
                 bytes[same.saturating_sub(60).min(end)..end]
@@ -69,21 +70,26 @@ fn the_bytes_are_the_same_as_upstreams() {
                     .to_string()
             };
             let start = String::from_utf8_lossy(&json[..json.len().min(60)]).into_owned();
-            wrong.push(format!(
+            mismatches.push(format!(
                 "{start} at {same}\n  {}\n  {}",
                 near(&out),
                 near(bytes)
             ));
         }
     }
-    assert!(wrong.is_empty(), "{}:\n{}", wrong.len(), wrong.join("\n"));
+    assert!(
+        mismatches.is_empty(),
+        "{}:\n{}",
+        mismatches.len(),
+        mismatches.join("\n")
+    );
 }
 
 #[test]
-fn what_is_written_can_be_read_again() {
-    let schemas = Schemas::builtin();
+fn encoding_round_trips() {
+    let schemas = Models::builtin();
     for (json, _) in written() {
-        let Some(kind) = Typed::named_by(&json) else {
+        let Some(kind) = MessageType::for_object(&json) else {
             continue;
         };
         let object: Value = serde_json::from_slice(&json).unwrap();
@@ -91,42 +97,42 @@ fn what_is_written_can_be_read_again() {
         let (group, version) = text("apiVersion")
             .split_once('/')
             .unwrap_or(("", text("apiVersion")));
-        let Some(definition) = schemas.of_kind(group, version, text("kind")) else {
+        let Some(definition) = schemas.by_gvk(group, version, text("kind")) else {
             continue;
         };
         let mut out = Vec::new();
-        Writer::default().object(kind, &json, &mut out).unwrap();
-        let read = decode(Media::Protobuf, &out, schemas, Some(definition)).unwrap();
-        assert_eq!(read.faults, Vec::<String>::new());
+        Encoder::default().encode(kind, &json, &mut out).unwrap();
+        let read = decode(MediaType::Protobuf, &out, schemas, Some(definition)).unwrap();
+        assert_eq!(read.strict_errors, Vec::<String>::new());
         let again = write(read.value.to_string().as_bytes());
         assert!(again == out, "{object}\nbecame\n{}", read.value);
     }
 }
 
 #[test]
-fn a_list_in_pieces_is_the_same_as_a_whole_one() {
+fn streamed_list_equals_list_encoded_at_once() {
     let item = json!({"metadata": {"name": "a", "labels": {"b": "c"}}, "data": {"d": "é\n"}});
     let mut list = json!({
         "kind": "ConfigMapList",
         "apiVersion": "v1",
         "metadata": {"resourceVersion": "7", "remainingItemCount": 2},
     });
-    let mut writer = Writer::default();
+    let mut encoder = Encoder::default();
     let mut items = Vec::new();
-    let of = Typed::of("v1", "ConfigMap").unwrap();
+    let message_type = MessageType::for_kind("v1", "ConfigMap").unwrap();
     for _ in 0..3 {
-        writer
-            .item(of, item.to_string().as_bytes(), &mut items)
+        encoder
+            .encode_list_item(message_type, item.to_string().as_bytes(), &mut items)
             .unwrap();
     }
     let mut out = Vec::new();
-    let of = Typed::of("v1", "ConfigMapList").unwrap();
+    let message_type = MessageType::for_kind("v1", "ConfigMapList").unwrap();
     let head = list.to_string();
-    writer
-        .begin_list(of, head.as_bytes(), items.len(), &mut out)
+    encoder
+        .begin_list(message_type, head.as_bytes(), items.len(), &mut out)
         .unwrap();
     out.extend(items);
-    out.extend(END);
+    out.extend(ENVELOPE_SUFFIX);
     list["items"] = json!([item, item, item]);
     assert_eq!(out, write(list.to_string().as_bytes()));
 }
@@ -134,11 +140,11 @@ fn a_list_in_pieces_is_the_same_as_a_whole_one() {
 #[test]
 fn metadata_is_written_from_whole_objects() {
     let object = json!({"kind": "Pod", "metadata": {"name": "a"}, "spec": {"nodeName": "n"}});
-    let of = Typed::of("meta.k8s.io/v1", "PartialObjectMetadata").unwrap();
+    let message_type = MessageType::for_kind("meta.k8s.io/v1", "PartialObjectMetadata").unwrap();
     let mut out = Vec::new();
-    let mut writer = Writer::default();
-    writer
-        .object(of, object.to_string().as_bytes(), &mut out)
+    let mut encoder = Encoder::default();
+    encoder
+        .encode(message_type, object.to_string().as_bytes(), &mut out)
         .unwrap();
     let partial = json!({
         "kind": "PartialObjectMetadata",
@@ -149,12 +155,12 @@ fn metadata_is_written_from_whole_objects() {
 }
 
 #[test]
-fn values_of_wrong_types_are_left_out() {
-    let of = Typed::of("v1", "Pod").unwrap();
-    let mut writer = Writer::default();
+fn values_of_the_wrong_type_are_omitted() {
+    let message_type = MessageType::for_kind("v1", "Pod").unwrap();
+    let mut encoder = Encoder::default();
     let mut write = |json: &str| {
         let mut out = Vec::new();
-        let written = writer.object(of, json.as_bytes(), &mut out);
+        let written = encoder.encode(message_type, json.as_bytes(), &mut out);
         written.map(|()| out)
     };
     for json in ["[]", "", r#"{"metadata":"#, r#"{"metadata":{"name":"a"}"#] {
@@ -178,18 +184,22 @@ fn values_of_wrong_types_are_left_out() {
 }
 
 #[test]
-fn kinds_without_a_message_are_not_typed() {
+fn only_builtin_kinds_have_a_message_type() {
     for (version, kind) in [
         ("v1", "Foo"),
         ("example.com/v1", "Pod"),
         ("meta.k8s.io/v1", "Table"),
     ] {
-        assert!(Typed::of(version, kind).is_none());
+        assert!(MessageType::for_kind(version, kind).is_none());
     }
-    for kind in crate::scheme::kind::Kinds::builtin().all() {
+    for kind in crate::scheme::api_resource::Scheme::builtin().all() {
         let version = kind.api_version();
-        assert!(Typed::of(&version, &kind.kind).is_some(), "{}", kind.kind);
-        let is_listed = Typed::of(&version, &kind.list_kind()).is_some();
-        assert!(is_listed || !kind.offers("list"), "{}", kind.kind);
+        assert!(
+            MessageType::for_kind(&version, &kind.kind).is_some(),
+            "{}",
+            kind.kind
+        );
+        let is_listed = MessageType::for_kind(&version, &kind.list_kind()).is_some();
+        assert!(is_listed || !kind.supports_verb("list"), "{}", kind.kind);
     }
 }

@@ -1,0 +1,29 @@
+//! DefaultTolerationSeconds: adds tolerations for the `not-ready` and `unreachable` taints.
+
+use holdfast_machinery::json::{Value, json};
+
+use crate::admission::Admission;
+use crate::options::AdmissionPlugin;
+
+/// Adds the tolerations that let a pod stay on an unhealthy node for five minutes.
+pub(crate) fn admit(admission: &Admission, spec: &mut Value) {
+    if !admission.is_enabled(AdmissionPlugin::DefaultTolerationSeconds) {
+        return;
+    }
+    let mut tolerations = spec["tolerations"].as_array().cloned().unwrap_or_default();
+    for key in [
+        "node.kubernetes.io/not-ready",
+        "node.kubernetes.io/unreachable",
+    ] {
+        let exists = tolerations.iter().any(|item| {
+            (item["key"] == key || item["key"].is_null())
+                && matches!(item["effect"].as_str(), None | Some("NoExecute"))
+        });
+        if !exists {
+            tolerations.push(json!({
+                "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300,
+            }));
+        }
+    }
+    spec["tolerations"] = json!(tolerations);
+}

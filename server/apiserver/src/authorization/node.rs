@@ -1,0 +1,199 @@
+//! The Node authorizer: a kubelet may access the objects that belong to its node or that its pods use.
+
+use holdfast_machinery::auth::node_authorizer::{
+    Decision as NodeDecision, readable_names, volume_references_secret,
+};
+use holdfast_machinery::auth::{Attributes, node_authorizer};
+use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::selector::Selector;
+
+use super::{Authorizer, Decision};
+use crate::authentication::preconditions::{AuthPreconditions, require_resource_version};
+use crate::meta;
+use crate::storage::list::ListQuery;
+use crate::storage::predicate::SelectionPredicate;
+use crate::storage::{KeyValue, Snapshot, codec};
+
+const CLAIMS: &str = "persistentvolumeclaims";
+
+/// Occurs in every pod that uses a claim: in `persistentVolumeClaim` or in `volumeClaimTemplate`.
+const CLAIM_NEEDLE: &str = "olumeClaim";
+
+impl Authorizer {
+    pub(crate) async fn authorize_node(&self, node: &str, attrs: &Attributes<'_>) -> Decision {
+        match node_authorizer::authorize(node, attrs) {
+            NodeDecision::Allow => return Decision::allow(AuthPreconditions::default()),
+            NodeDecision::NoOpinion(message) => return Decision::no_opinion(&message),
+            NodeDecision::AllowIfRelated => {}
+        }
+        let mut found = self.find_relationship(node, attrs).await;
+        // This member may not have applied the creation of the pod yet.
+        if matches!(found, Ok(None)) && self.storage.read_barrier_if_leader_known().await.is_ok() {
+            found = self.find_relationship(node, attrs).await;
+        }
+        match found {
+            Ok(Some(preconditions)) => Decision::allow(preconditions),
+            Ok(None) => Decision::no_opinion(&format!(
+                "no relationship found between node '{node}' and this object"
+            )),
+            Err(error) => Decision {
+                error: Some(error.message),
+                ..Decision::default()
+            },
+        }
+    }
+
+    /// Returns the preconditions under which the object of a request is related to a node, or `None` if it is not.
+    pub(crate) async fn find_relationship(
+        &self,
+        node: &str,
+        attrs: &Attributes<'_>,
+    ) -> Result<Option<AuthPreconditions>, Status> {
+        let Attributes {
+            group,
+            resource,
+            namespace,
+            name,
+            ..
+        } = *attrs;
+        let snapshot = self.storage.snapshot();
+        let mut preconditions = AuthPreconditions::default();
+        let is_related = match resource {
+            "pods" | "volumeattachments" | "resourceslices" | "podcertificaterequests" => {
+                let (key, object) =
+                    self.storage
+                        .get_builtin(&snapshot, (group, resource), namespace, name)?;
+                preconditions.require_exists(&self.storage, &snapshot, &key);
+                object["spec"]["nodeName"] == node
+            }
+            "persistentvolumes" => {
+                let (key, volume) =
+                    self.storage
+                        .get_builtin(&snapshot, ("", resource), "", name)?;
+                require_resource_version(&mut preconditions, key, &volume);
+                let claim = |field: &str| {
+                    volume["spec"]["claimRef"][field]
+                        .as_str()
+                        .unwrap_or_default()
+                };
+                self.is_used_by_pod(
+                    &snapshot,
+                    node,
+                    (CLAIMS, claim("namespace"), claim("name")),
+                    &mut preconditions,
+                )
+                .await?
+            }
+            _ => {
+                self.is_used_by_pod(
+                    &snapshot,
+                    node,
+                    (resource, namespace, name),
+                    &mut preconditions,
+                )
+                .await?
+                    || resource == "secrets"
+                        && self
+                            .is_volume_secret(
+                                &snapshot,
+                                node,
+                                (namespace, name),
+                                &mut preconditions,
+                            )
+                            .await?
+            }
+        };
+        Ok(is_related.then_some(preconditions))
+    }
+
+    /// Returns whether a pod on the node references an object.
+    async fn is_used_by_pod(
+        &self,
+        snapshot: &Snapshot,
+        node: &str,
+        (resource, namespace, name): (&str, &str, &str),
+        preconditions: &mut AuthPreconditions,
+    ) -> Result<bool, Status> {
+        if namespace.is_empty() {
+            return Ok(false);
+        }
+        // The name of an ephemeral volume's claim is the only one that does not occur in the pod.
+        let needle = if resource == CLAIMS { "" } else { name };
+        let pods = self.pods_on(snapshot, node, namespace, needle).await?;
+        let found = pods.iter().find(|(_, pod)| {
+            readable_names(pod, resource)
+                .iter()
+                .any(|item| item == name)
+        });
+        Ok(found
+            .inspect(|(key, _)| preconditions.require_exists(&self.storage, snapshot, key))
+            .is_some())
+    }
+
+    /// Returns whether the node needs a Secret to mount a persistent volume of one of its pods.
+    async fn is_volume_secret(
+        &self,
+        snapshot: &Snapshot,
+        node: &str,
+        (namespace, name): (&str, &str),
+        preconditions: &mut AuthPreconditions,
+    ) -> Result<bool, Status> {
+        for (pod_key, pod) in self.pods_on(snapshot, node, "", CLAIM_NEEDLE).await? {
+            let pod_namespace = meta::field(&pod, "namespace");
+            for claim_name in readable_names(&pod, CLAIMS) {
+                let (_, claim) =
+                    self.storage
+                        .get_builtin(snapshot, ("", CLAIMS), pod_namespace, &claim_name)?;
+                let volume_name = claim["spec"]["volumeName"].as_str().unwrap_or_default();
+                let (key, volume) = self.storage.get_builtin(
+                    snapshot,
+                    ("", "persistentvolumes"),
+                    "",
+                    volume_name,
+                )?;
+                // Any user can write a volume's name into a claim. Only the volume's `claimRef` is authoritative.
+                let bound = &volume["spec"]["claimRef"];
+                if bound["namespace"] == pod_namespace
+                    && bound["name"] == *claim_name
+                    && volume_references_secret(&volume, namespace, name)
+                {
+                    preconditions.require_exists(&self.storage, snapshot, &pod_key);
+                    require_resource_version(preconditions, key, &volume);
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Returns the pods on a node whose stored form contains `needle`, with their keys.
+    async fn pods_on(
+        &self,
+        snapshot: &Snapshot,
+        node: &str,
+        namespace: &str,
+        needle: &str,
+    ) -> Result<Vec<(String, Value)>, Status> {
+        let resource = meta::builtin("", "v1", "pods");
+        let fields = format!(
+            "spec.nodeName={}",
+            holdfast_machinery::selector::fields::escape_value(node)
+        );
+        let query = ListQuery {
+            resource,
+            namespace,
+            predicate: &SelectionPredicate::new(Selector::parse(resource, "", &fields)?),
+            from: &resource.key(namespace, ""),
+            revision: snapshot.revision,
+            limit: 0,
+        };
+        let (mut records, _) = self.storage.list_matching(snapshot, &query).await?;
+        records.retain(|record| codec::contains(&record.value, needle));
+        let read = |record: &KeyValue| {
+            let pod = codec::decode(&record.value, record.mod_revision, resource)?;
+            Ok((String::from_utf8_lossy(&record.key).into_owned(), pod))
+        };
+        records.iter().map(read).collect()
+    }
+}

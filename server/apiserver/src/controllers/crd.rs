@@ -1,0 +1,79 @@
+//! The CRD controller: accepts names that have become available, and deletes the objects of terminating CRDs.
+
+use std::sync::Arc;
+
+use holdfast_machinery::apiextensions::crd::CLEANUP_FINALIZER;
+use holdfast_machinery::apiextensions::without_conversion;
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::api_resource::ApiResource;
+
+use super::garbagecollector;
+use super::graph::{Graph, PartialObject};
+use crate::meta;
+use crate::registry::Registry;
+use crate::registry::apiextensions::customresourcedefinition::update_status;
+use crate::registry::generic::delete::DeleteOptions;
+use crate::storage::KeyValue;
+
+/// Updates the status of a CRD, or finalizes its deletion.
+pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Result<bool, Status> {
+    let Some(object) = graph.get(key) else {
+        return Ok(true);
+    };
+    let crds = meta::crds();
+    let name = &object.metadata.name;
+    let catalog = registry.catalogs.latest(&registry.storage).await?;
+    let is_terminating = object.metadata.deletion_timestamp.is_some();
+    if !is_terminating
+        || !object
+            .metadata
+            .finalizers
+            .iter()
+            .any(|item| item == CLEANUP_FINALIZER)
+    {
+        let update = |crd: &mut _| {
+            update_status(registry, crd);
+        };
+        return garbagecollector::update_object(registry, crds, "", name, &update).await;
+    }
+    let mut resources = catalog.scheme.all().iter();
+    let resource = resources.find(|resource| {
+        let crd_info = resource.custom.as_ref();
+        crd_info.is_some_and(|crd_info| crd_info.crd_name == *name)
+    });
+    if let Some(resource) = resource
+        && !delete_all(registry, &without_conversion(resource)).await?
+    {
+        return Ok(false);
+    }
+    garbagecollector::remove_finalizer(registry, crds, &object.metadata, CLEANUP_FINALIZER).await
+}
+
+/// Deletes all objects of a resource. Returns whether all are gone; some may be waiting for finalizers.
+async fn delete_all(registry: &Registry, resource: &Arc<ApiResource>) -> Result<bool, Status> {
+    let delete_options = DeleteOptions {
+        policy: Some("Background".to_owned()),
+        ..DeleteOptions::default()
+    };
+    let snapshot = registry.storage.snapshot();
+    let mut names = Vec::new();
+    let collect = |record: &KeyValue| {
+        if let Some(object) = PartialObject::decode(&record.value) {
+            names.push((object.metadata.namespace, object.metadata.name));
+        }
+    };
+    registry
+        .storage
+        .for_each(&snapshot, &resource.key("", ""), collect)
+        .await?;
+    let mut is_empty = true;
+    for (namespace, name) in names {
+        let deleted = registry.delete_internal(resource, &namespace, &name, &delete_options);
+        match deleted.await {
+            Ok(deleted) => is_empty &= deleted.is_deleted(),
+            Err(error) if error.reason == Reason::NotFound => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(is_empty)
+}

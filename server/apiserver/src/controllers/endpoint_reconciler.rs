@@ -1,0 +1,136 @@
+//! The endpoint reconciler: publishes the addresses of the members as the endpoints of the `default/kubernetes`
+//! Service.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::api_resource::ApiResource;
+
+use super::garbagecollector;
+use crate::meta;
+use crate::options::Host;
+use crate::registry::Registry;
+
+/// Updates the Endpoints and the EndpointSlice if the addresses have changed.
+pub(super) async fn run(registry: &Registry, host: &dyn Host) -> Result<(), Status> {
+    let (address_type, addresses) = addresses(host);
+    let ports = json!([{ "name": "https", "port": registry.options.port, "protocol": "TCP" }]);
+    let metadata = json!({
+        "name": "kubernetes",
+        "namespace": "default",
+        "labels": { "endpointslice.kubernetes.io/skip-mirror": "true" },
+    });
+    let mut endpoints = json!({ "kind": "Endpoints", "apiVersion": "v1", "metadata": metadata });
+    if !addresses.is_empty() {
+        let ips: Vec<Value> = addresses.iter().map(|ip| json!({ "ip": ip })).collect();
+        endpoints["subsets"] = json!([{ "addresses": ips, "ports": ports }]);
+    }
+    create_or_update(
+        registry,
+        meta::builtin("", "v1", "endpoints"),
+        "default",
+        endpoints,
+        &["subsets"],
+    )
+    .await?;
+
+    let entries = addresses.iter();
+    let entries = entries.map(|ip| json!({ "addresses": [ip], "conditions": { "ready": true } }));
+    let mut slice = json!({
+        "kind": "EndpointSlice",
+        "apiVersion": "discovery.k8s.io/v1",
+        "metadata": metadata,
+        "addressType": address_type,
+        "endpoints": entries.collect::<Vec<Value>>(),
+        "ports": ports,
+    });
+    slice["metadata"]["labels"] = json!({ "kubernetes.io/service-name": "kubernetes" });
+    let slices = meta::builtin("discovery.k8s.io", "v1", "endpointslices");
+    create_or_update(registry, slices, "default", slice, &["endpoints", "ports"]).await
+}
+
+/// Creates an object, or updates the given top-level fields of an existing one.
+pub(super) async fn create_or_update(
+    registry: &Registry,
+    resource: &Arc<ApiResource>,
+    namespace: &str,
+    object: Value,
+    fields: &[&str],
+) -> Result<(), Status> {
+    let key = resource.key(namespace, meta::field(&object, "name"));
+    if registry.storage.get(&key)?.is_none() {
+        let created = registry.create_internal(resource, namespace, object).await;
+        return match created {
+            Err(error) if error.reason != Reason::AlreadyExists => Err(error),
+            _ => Ok(()),
+        };
+    }
+    garbagecollector::update_object(
+        registry,
+        resource,
+        namespace,
+        meta::field(&object, "name"),
+        &|existing| {
+            for field in fields {
+                match (object.get(field), existing.as_object_mut()) {
+                    (Some(desired), _) => existing[*field] = desired.clone(),
+                    (None, Some(existing)) => drop(existing.remove(field)),
+                    (None, None) => {}
+                }
+            }
+        },
+    )
+    .await?;
+    Ok(())
+}
+
+/// Returns the address type and the addresses of all members, except loopback addresses.
+fn addresses(host: &dyn Host) -> (&'static str, BTreeSet<String>) {
+    let found: BTreeSet<IpAddr> = host
+        .member_urls()
+        .iter()
+        .filter_map(|url| address(url))
+        .collect();
+    // An EndpointSlice has only one address type. The Service prefers IPv4.
+    let is_v6 = !found.is_empty() && found.iter().all(IpAddr::is_ipv6);
+    let found = found.iter().filter(|address| address.is_ipv6() == is_v6);
+    let family = if is_v6 { "IPv6" } else { "IPv4" };
+    (family, found.map(IpAddr::to_string).collect())
+}
+
+/// Returns the IP address in a URL, if other machines can reach it.
+fn address(url: &str) -> Option<IpAddr> {
+    let (_, rest) = url.split_once("://")?;
+    let (host, _) = rest.rsplit_once(':')?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    let address: IpAddr = host.parse().ok()?;
+    (!address.is_loopback() && !address.is_unspecified()).then_some(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_reachable_ip_addresses_are_published() {
+        let published = |url| address(url).map(|address| address.to_string());
+        assert_eq!(
+            published("http://10.0.0.1:2379").as_deref(),
+            Some("10.0.0.1")
+        );
+        assert_eq!(
+            published("http://[fd00::1]:2379").as_deref(),
+            Some("fd00::1")
+        );
+        for url in [
+            "http://127.0.0.1:2379",
+            "http://0.0.0.0:2379",
+            "http://a.example:2379",
+        ] {
+            assert_eq!(published(url), None, "{url}");
+        }
+    }
+}

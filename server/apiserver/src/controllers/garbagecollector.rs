@@ -1,0 +1,345 @@
+//! The garbage collector: deletes objects whose owners are gone, and finalizes owners that wait for their dependents.
+
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use holdfast_machinery::apiextensions::without_conversion;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::api_resource::ApiResource;
+
+use super::graph::{FOREGROUND, Graph, Metadata, ORPHAN, OwnerReference, PartialObject};
+use crate::meta;
+use crate::registry::Registry;
+use crate::registry::generic::delete::DeleteOptions;
+use crate::registry::generic::mutation::Mutation;
+use crate::storage::codec::StoredObject;
+
+/// Returns the served resource for an `apiVersion` and `kind`. If the stored version is no longer served, any other
+/// version is used. Only metadata is modified here, so no conversion webhook is needed.
+pub(super) fn resource_for(
+    registry: &Registry,
+    api_version: &str,
+    kind: &str,
+) -> Option<Arc<ApiResource>> {
+    let (group, version) = PartialObject::group_version(api_version);
+    let scheme = &registry.catalogs.current().scheme;
+    let other = || {
+        let mut all = scheme.all().iter();
+        all.find(|item| item.group == group && item.kind == kind && item.custom.is_some())
+    };
+    let found = scheme.find_kind(group, version, kind).or_else(other)?;
+    Some(without_conversion(found))
+}
+
+/// The state of an owner reference.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReferenceState {
+    /// The owner exists.
+    Solid,
+    /// The owner is being deleted in the foreground, and waits for its dependents.
+    Waiting,
+    /// The owner is being deleted, and orphans its dependents.
+    Orphaning,
+    /// The owner does not exist.
+    Dangling,
+    /// The owner cannot be looked up: its resource is not served, or it is namespaced and the dependent is not. Such a
+    /// reference never causes a deletion.
+    Unresolvable,
+}
+
+/// Returns the current metadata and revision of an object from the store. The graph may be stale.
+fn latest(registry: &Registry, key: &str) -> Result<Option<(PartialObject, i64)>, Status> {
+    let Some(stored) = registry.storage.get(key)? else {
+        return Ok(None);
+    };
+    let unreadable = || {
+        Status::new(
+            Reason::InternalError,
+            format!("the metadata of {key} cannot be read"),
+        )
+    };
+    let partial = PartialObject::decode(&stored.encoded).ok_or_else(unreadable)?;
+    Ok(Some((partial, stored.revision)))
+}
+
+/// Returns the resource and the key of the object that an owner reference names.
+fn resolve(
+    registry: &Registry,
+    dependent: &Metadata,
+    reference: &OwnerReference,
+) -> Option<(Arc<ApiResource>, String)> {
+    let resource = resource_for(registry, &reference.api_version, &reference.kind)?;
+    if !resource.is_stored() || resource.namespaced && dependent.namespace.is_empty() {
+        return None;
+    }
+    let namespace = if resource.namespaced {
+        &*dependent.namespace
+    } else {
+        ""
+    };
+    let key = resource.key(namespace, &reference.name);
+    Some((resource, key))
+}
+
+/// Classifies the owner references of an object, in order. Each owner is read once, however often it is referenced.
+fn classify(registry: &Registry, dependent: &Metadata) -> Result<Vec<ReferenceState>, Status> {
+    let mut owners: HashMap<String, Option<(String, ReferenceState)>> = HashMap::new();
+    let classify_one = |reference: &OwnerReference| {
+        let Some((resource, key)) = resolve(registry, dependent, reference) else {
+            return Ok(ReferenceState::Unresolvable);
+        };
+        let owner = match owners.entry(key) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let owner = registry.storage.get(entry.key())?;
+                entry.insert(
+                    owner
+                        .map(|owner| owner_state(&owner, &resource))
+                        .transpose()?,
+                )
+            }
+        };
+        Ok(match owner {
+            Some((uid, state)) if *uid == reference.uid => *state,
+            _ => ReferenceState::Dangling,
+        })
+    };
+    dependent
+        .owner_references
+        .iter()
+        .map(classify_one)
+        .collect()
+}
+
+/// Returns the UID of an owner, and the state of references to it.
+fn owner_state(
+    owner: &StoredObject,
+    resource: &ApiResource,
+) -> Result<(String, ReferenceState), Status> {
+    if let Some(PartialObject { metadata, .. }) = PartialObject::decode(&owner.encoded) {
+        let state = if metadata.deletion_timestamp.is_some() && metadata.has_finalizer(ORPHAN) {
+            ReferenceState::Orphaning
+        } else if metadata.is_deleting_dependents() {
+            ReferenceState::Waiting
+        } else {
+            ReferenceState::Solid
+        };
+        return Ok((metadata.uid, state));
+    }
+    // kube-apiserver stored it as protobuf.
+    let owner = owner.value(resource)?;
+    Ok((meta::field(&owner, "uid").to_owned(), ReferenceState::Solid))
+}
+
+/// Deletes an object if none of its owners keeps it. Otherwise, removes the references to owners that are gone or being
+/// deleted.
+pub(super) async fn attempt_to_delete(
+    registry: &Registry,
+    graph: &Graph,
+    key: &str,
+) -> Result<bool, Status> {
+    let Some((partial, revision)) = latest(registry, key)? else {
+        return Ok(true);
+    };
+    let Some(resource) = resource_for(registry, &partial.api_version, &partial.kind) else {
+        return Ok(true);
+    };
+    let metadata = &partial.metadata;
+    let references = classify(registry, metadata)?;
+    let keeps_alive = |reference: &ReferenceState| {
+        matches!(
+            reference,
+            ReferenceState::Solid | ReferenceState::Unresolvable
+        )
+    };
+    if references.is_empty()
+        || references.contains(&ReferenceState::Orphaning)
+        || references.iter().any(keeps_alive)
+    {
+        let owners = metadata.owner_references.iter().zip(&references);
+        let obsolete: Vec<String> = owners
+            .filter(|(_, reference)| !keeps_alive(reference))
+            .map(|(owner, _)| owner.uid.clone())
+            .collect();
+        return remove_owner_references(registry, &resource, &partial, &obsolete).await;
+    }
+    if metadata.deletion_timestamp.is_some() {
+        return Ok(true);
+    }
+    let is_awaited = references.contains(&ReferenceState::Waiting);
+    let mut dependents = graph.dependents_of(&metadata.uid);
+    let blocks = |owner: &OwnerReference| owner.block_owner_deletion == Some(true);
+    if is_awaited
+        && metadata.owner_references.iter().any(blocks)
+        && dependents.any(|(_, dependent, _)| dependent.metadata.is_deleting_dependents())
+    {
+        // The references may form a cycle, in which all objects would wait for each other. The update triggers this
+        // check again.
+        return update_object(
+            registry,
+            &resource,
+            &metadata.namespace,
+            &metadata.name,
+            &unblock_owners,
+        )
+        .await;
+    }
+    let policy = if metadata.has_finalizer(ORPHAN) {
+        "Orphan"
+    } else if is_awaited || metadata.has_finalizer(FOREGROUND) {
+        "Foreground"
+    } else {
+        "Background"
+    };
+    let delete_options = DeleteOptions {
+        policy: Some(policy.to_owned()),
+        uid: Some(metadata.uid.clone()),
+        // The object may get a new owner in the meantime.
+        resource_version: Some(revision.to_string()),
+        ..DeleteOptions::default()
+    };
+    let deleted = registry.delete_internal(
+        &resource,
+        &metadata.namespace,
+        &metadata.name,
+        &delete_options,
+    );
+    match deleted.await {
+        Ok(_) => Ok(true),
+        Err(error) if error.reason == Reason::NotFound => Ok(true),
+        Err(error) if error.reason == Reason::Conflict => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn unblock_owners(object: &mut Value) {
+    for owner in meta::items_mut(&mut object["metadata"], "ownerReferences") {
+        if let Some(blocks) = owner.get_mut("blockOwnerDeletion") {
+            *blocks = false.into();
+        }
+    }
+}
+
+/// Removes the references to these owners from an object.
+async fn remove_owner_references(
+    registry: &Registry,
+    resource: &Arc<ApiResource>,
+    partial: &PartialObject,
+    owners: &[String],
+) -> Result<bool, Status> {
+    if owners.is_empty() {
+        return Ok(true);
+    }
+    let metadata = &partial.metadata;
+    let owners: HashSet<&str> = owners.iter().map(String::as_str).collect();
+    update_object(
+        registry,
+        resource,
+        &metadata.namespace,
+        &metadata.name,
+        &|object| {
+            let metadata = meta::metadata_mut(object);
+            if let Some(list) = metadata
+                .get_mut("ownerReferences")
+                .and_then(Value::as_array_mut)
+            {
+                list.retain(|owner| !owners.contains(owner["uid"].as_str().unwrap_or_default()));
+                if list.is_empty() {
+                    metadata.remove("ownerReferences");
+                }
+            }
+        },
+    )
+    .await
+}
+
+/// Applies an internal update to an object. Returns false on a conflict, in which case it must be retried.
+pub(super) async fn update_object(
+    registry: &Registry,
+    resource: &Arc<ApiResource>,
+    namespace: &str,
+    name: &str,
+    mutation: &(dyn Fn(&mut Value) + Sync),
+) -> Result<bool, Status> {
+    match registry
+        .write(
+            &registry.internal_request("update", resource, namespace, name),
+            Mutation::Internal(mutation),
+        )
+        .await
+    {
+        Ok(_) => Ok(true),
+        Err(error) if error.reason == Reason::NotFound => Ok(true),
+        Err(error) if error.reason == Reason::Conflict => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Removes the `orphan` or `foregroundDeletion` finalizer of an owner once no dependent blocks it.
+pub(super) async fn finalize_owner(
+    registry: &Registry,
+    graph: &Graph,
+    key: &str,
+) -> Result<bool, Status> {
+    let Some(partial) = graph.get(key) else {
+        return Ok(true);
+    };
+    let metadata = &partial.metadata;
+    if metadata.deletion_timestamp.is_none() {
+        return Ok(true);
+    }
+    let Some(resource) = resource_for(registry, &partial.api_version, &partial.kind) else {
+        return Ok(true);
+    };
+    let finalizer = [ORPHAN, FOREGROUND]
+        .into_iter()
+        .find(|item| metadata.has_finalizer(item));
+    let Some(finalizer) = finalizer else {
+        return Ok(true);
+    };
+    // A reference that does not resolve to this owner must not block it: any user who knows the UID can write one.
+    let is_blocking =
+        |(dependent_key, dependent, reference): (&str, &PartialObject, &OwnerReference)| {
+            dependent_key != key
+                && (finalizer == ORPHAN || reference.block_owner_deletion == Some(true))
+                && resource_for(registry, &dependent.api_version, &dependent.kind).is_some()
+                && resolve(registry, &dependent.metadata, reference)
+                    .is_some_and(|(_, owner_key)| owner_key == key)
+        };
+    if graph.dependents_of(&metadata.uid).any(is_blocking) {
+        // Each dependent has its own task, and its update triggers this one again.
+        return Ok(true);
+    }
+    remove_finalizer(registry, &resource, metadata, finalizer).await
+}
+
+/// Removes a finalizer from an object.
+pub(super) async fn remove_finalizer(
+    registry: &Registry,
+    resource: &Arc<ApiResource>,
+    metadata: &Metadata,
+    finalizer: &str,
+) -> Result<bool, Status> {
+    update_object(
+        registry,
+        resource,
+        &metadata.namespace,
+        &metadata.name,
+        &|object| {
+            // The object may have been deleted and recreated.
+            if meta::field(object, "uid") != metadata.uid {
+                return;
+            }
+            let metadata = meta::metadata_mut(object);
+            if let Some(list) = metadata.get_mut("finalizers").and_then(Value::as_array_mut) {
+                list.retain(|item| item != finalizer);
+                if list.is_empty() {
+                    metadata.remove("finalizers");
+                }
+            }
+        },
+    )
+    .await
+}

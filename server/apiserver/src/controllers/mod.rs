@@ -1,0 +1,223 @@
+//! The built-in controllers: bootstrap objects, namespaces, garbage collection, volume protection, quota usage,
+//! ClusterRole aggregation and CRDs. Only the leader runs them. A new leader starts from the stored state.
+//!
+//! kube-controller-manager has most of these controllers too. While it holds its lease, only bootstrap, the endpoint
+//! reconciler and the CRD controller run here.
+
+pub(crate) mod bootstrap;
+pub(crate) mod clusterroleaggregation;
+pub(crate) mod crd;
+pub(crate) mod endpoint_reconciler;
+pub(crate) mod garbagecollector;
+pub(crate) mod graph;
+pub(crate) mod namespace;
+pub(crate) mod rbac_bootstrap;
+pub(crate) mod resourcequota;
+pub(crate) mod volumeprotection;
+pub(crate) mod workqueue;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use holdfast_machinery::meta::status::Status;
+use tokio::time::Instant;
+
+use self::bootstrap::BootstrapState;
+use self::graph::{Graph, PartialObject, Task};
+use self::workqueue::WorkQueue;
+use crate::options::Host;
+use crate::registry::Registry;
+use crate::storage::keys::OBJECT_PREFIX;
+use crate::storage::{Event, WatchResponse};
+use crate::{error, meta};
+
+/// How often a member checks whether it is the leader.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The interval at which failed and deferred tasks run.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs the controllers whenever this member is the leader. Never returns.
+pub(crate) async fn run(registry: &Registry, host: &dyn Host, bootstrap_state: &BootstrapState) {
+    loop {
+        if registry.storage.is_leader()
+            && let Err(error) = run_as_leader(registry, host, bootstrap_state).await
+        {
+            tracing::warn!(
+                error = error.message,
+                "the controllers failed and will restart"
+            );
+        }
+        tokio::time::sleep(LEADER_POLL_INTERVAL).await;
+    }
+}
+
+/// Runs the controllers until this member loses leadership, or kube-controller-manager starts or stops.
+async fn run_as_leader(
+    registry: &Registry,
+    host: &dyn Host,
+    bootstrap_state: &BootstrapState,
+) -> Result<(), Status> {
+    bootstrap::run(registry).await?;
+    reconcile_endpoints(registry, host).await;
+    bootstrap_state.set_done();
+    let storage = &registry.storage;
+    storage.read_barrier().await?;
+    let defers_to_controller_manager = has_controller_manager(registry)?;
+    let prefix = match defers_to_controller_manager {
+        true => meta::crds().key("", ""),
+        false => OBJECT_PREFIX.to_owned(),
+    };
+    if defers_to_controller_manager {
+        tracing::info!(
+            "kube-controller-manager holds its lease, so this member leaves garbage collection, namespaces and quotas to it"
+        );
+    }
+    let snapshot = storage.snapshot();
+    let mut watcher = storage.watch_prefix(&prefix, snapshot.revision);
+    let (mut graph, mut tasks) = (Graph::default(), BTreeSet::new());
+    let scan = storage.for_each(&snapshot, &prefix, |record| {
+        if let Some(object) = PartialObject::decode(&record.value) {
+            graph.put(&String::from_utf8_lossy(&record.key), object, &mut tasks);
+        }
+    });
+    scan.await?;
+    drop(snapshot);
+    let (mut queue, mut deferred) = (WorkQueue::default(), BTreeSet::new());
+    let mut next_resync = Instant::now() + RESYNC_INTERVAL;
+    let mut is_resync = true;
+    loop {
+        if !storage.is_leader() {
+            return Ok(());
+        }
+        while let Some(task) = queue.next(&mut tasks, &graph) {
+            // Recounting is slow, so an initialized quota is deferred to the next resync, which covers many changes.
+            // The same applies to role aggregation.
+            if let Task::Quota(key) = &task
+                && !is_resync
+                && !graph.get(key).is_some_and(|object| object.needs_recount)
+            {
+                deferred.insert(task);
+                continue;
+            }
+            if task == Task::RoleAggregation && !is_resync {
+                deferred.insert(task);
+                continue;
+            }
+            if !run_task(registry, &graph, &task).await {
+                deferred.insert(task);
+            }
+            tokio::task::yield_now().await;
+            // Apply pending events before the next task, because tasks cause events themselves.
+            while let Some(response) = watcher.next().now_or_never() {
+                match response {
+                    Ok(response) => apply_response(&mut graph, response, &mut tasks)?,
+                    Err(_) => return Ok(()),
+                }
+            }
+        }
+        is_resync = false;
+        tokio::select! {
+            response = watcher.next() => match response {
+                Ok(response) => apply_response(&mut graph, response, &mut tasks)?,
+                Err(_) => return Ok(()),
+            },
+            () = tokio::time::sleep_until(next_resync) => {
+                if has_controller_manager(registry)? != defers_to_controller_manager {
+                    return Ok(());
+                }
+                next_resync = Instant::now() + RESYNC_INTERVAL;
+                tasks.append(&mut deferred);
+                is_resync = true;
+                // Members may have been added, removed or updated.
+                reconcile_endpoints(registry, host).await;
+            }
+        }
+    }
+}
+
+/// Returns whether a kube-controller-manager holds an unexpired lease.
+fn has_controller_manager(registry: &Registry) -> Result<bool, Status> {
+    let leases = meta::builtin("coordination.k8s.io", "v1", "leases");
+    let Some(lease) = registry
+        .storage
+        .get(&leases.key("kube-system", "kube-controller-manager"))?
+    else {
+        return Ok(false);
+    };
+    let spec = &lease.decode_object(leases)?.value["spec"];
+    let renewed = spec["renewTime"]
+        .as_str()
+        .and_then(holdfast_machinery::printers::parse_timestamp)
+        .unwrap_or(0);
+    let is_held = spec["holderIdentity"]
+        .as_str()
+        .is_some_and(|holder| !holder.is_empty());
+    Ok(is_held
+        && registry.storage.now() < renewed + spec["leaseDurationSeconds"].as_i64().unwrap_or(0))
+}
+
+/// Reconciles the endpoints of `default/kubernetes`. A failure is retried at the next resync, and blocks nothing else.
+async fn reconcile_endpoints(registry: &Registry, host: &dyn Host) {
+    if let Err(error) = endpoint_reconciler::run(registry, host).await {
+        tracing::warn!(
+            error = error.message,
+            "cannot update the endpoints of default/kubernetes; will retry"
+        );
+    }
+}
+
+fn apply_response(
+    graph: &mut Graph,
+    response: WatchResponse,
+    tasks: &mut BTreeSet<Task>,
+) -> Result<(), Status> {
+    match response {
+        WatchResponse::Events { events, .. } => {
+            for event in &events {
+                apply_event(graph, event, tasks);
+            }
+            Ok(())
+        }
+        WatchResponse::Progress(_) => Ok(()),
+        WatchResponse::Compacted(revision) => {
+            Err(error::resource_version_too_old(revision - 1, revision))
+        }
+        WatchResponse::Canceled => Err(error::storage_unreadable()),
+    }
+}
+
+fn apply_event(graph: &mut Graph, event: &Event, tasks: &mut BTreeSet<Task>) {
+    let kv = &event.kv;
+    let key = String::from_utf8_lossy(&kv.key);
+    if event.is_delete {
+        graph.remove(&key, tasks);
+    } else if let Some(object) = PartialObject::decode(&kv.value) {
+        graph.put(&key, object, tasks);
+    }
+}
+
+/// Runs a task. Returns false if it must be retried.
+async fn run_task(registry: &Registry, graph: &Graph, task: &Task) -> bool {
+    let result = match task {
+        Task::Crd(key) => crd::sync(registry, graph, key).await,
+        Task::Namespace(key) => namespace::sync(registry, graph, key).await,
+        Task::Dependent(key) => garbagecollector::attempt_to_delete(registry, graph, key).await,
+        Task::Owner(key) => garbagecollector::finalize_owner(registry, graph, key).await,
+        Task::Protected(key) => volumeprotection::sync(registry, graph, key).await,
+        Task::Quota(key) => resourcequota::sync(registry, graph, key).await,
+        Task::RoleAggregation => clusterroleaggregation::sync(registry).await,
+    };
+    match result {
+        Ok(is_done) => is_done,
+        Err(error) => {
+            tracing::debug!(
+                error = error.message,
+                ?task,
+                "a controller task failed; will retry"
+            );
+            false
+        }
+    }
+}

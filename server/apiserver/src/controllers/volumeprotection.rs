@@ -1,0 +1,66 @@
+//! The PV and PVC protection controller: removes the protection finalizer once a volume or claim is no longer in use.
+
+use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::Status;
+
+use super::garbagecollector;
+use super::graph::Graph;
+use crate::admission::plugin::storageobjectinuseprotection::protection_finalizer;
+use crate::meta;
+use crate::registry::Registry;
+
+/// Removes the protection finalizer of a terminating object. Returns false if the object is still in use.
+pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Result<bool, Status> {
+    let Some(object) = graph.get(key) else {
+        return Ok(true);
+    };
+    let Some(finalizer) = protection_finalizer(&object.kind) else {
+        return Ok(true);
+    };
+    let metadata = &object.metadata;
+    let (resource, is_used) = if metadata.namespace.is_empty() {
+        let resource = meta::builtin("", "v1", "persistentvolumes");
+        let found = registry.storage.get(key)?;
+        let found = found.map(|found| found.value(resource)).transpose()?;
+        let is_bound = found.is_some_and(|volume| volume["status"]["phase"] == "Bound");
+        (resource, is_bound)
+    } else {
+        let pods = meta::builtin("", "v1", "pods");
+        let pods = registry.storage.list_decoded(
+            &registry.storage.snapshot(),
+            pods,
+            &metadata.namespace,
+        )?;
+        let mut is_claimed = false;
+        for pod in pods {
+            is_claimed |= uses(&pod?, &metadata.name);
+        }
+        (
+            meta::builtin("", "v1", "persistentvolumeclaims"),
+            is_claimed,
+        )
+    };
+    if is_used {
+        return Ok(false);
+    }
+    garbagecollector::remove_finalizer(registry, resource, metadata, finalizer).await
+}
+
+/// Returns whether a pod uses a claim. An unscheduled pod does not, because no kubelet starts a pod whose claim is
+/// terminating.
+fn uses(pod: &Value, claim: &str) -> bool {
+    let node = pod["spec"]["nodeName"].as_str().unwrap_or_default();
+    let is_shut_down =
+        meta::is_terminating(pod) && pod["metadata"]["deletionGracePeriodSeconds"] == 0;
+    let mut volumes = pod["spec"]["volumes"].as_array().into_iter().flatten();
+    !node.is_empty()
+        && volumes.any(|volume| {
+            // The claim of an ephemeral volume is named after the pod and the volume.
+            let ephemeral_claim = || {
+                let name = volume["name"].as_str().unwrap_or_default();
+                format!("{}-{name}", meta::field(pod, "name"))
+            };
+            volume["persistentVolumeClaim"]["claimName"] == claim
+                || !is_shut_down && volume["ephemeral"].is_object() && ephemeral_claim() == claim
+        })
+}

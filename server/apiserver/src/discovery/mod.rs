@@ -1,0 +1,150 @@
+//! The catalog of served resources: the built-in ones, and those that CRDs define.
+//!
+//! A catalog is immutable. When a CRD changes, each member builds a new catalog, which later requests use. Members
+//! learn of a CRD at different times. A member therefore catches up with the leader before it reports that a resource
+//! does not exist, and a write succeeds only if the CRD that validated the object is still current.
+
+pub(crate) mod documents;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
+use tokio::sync::watch;
+
+use self::documents::Documents;
+use crate::meta;
+use crate::storage::client::StorageClient;
+use crate::storage::codec;
+use crate::storage::keys::ResourceIndex;
+use crate::storage::reflector::{Delta, DeltaItem, Reflector};
+
+/// The key prefix of CRDs.
+const CRD_PREFIX: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
+
+/// The served resources at one revision.
+pub struct Catalog {
+    pub(crate) scheme: Arc<Scheme>,
+    pub(crate) documents: Documents,
+    /// Maps storage keys to the served resources.
+    pub keys: ResourceIndex,
+    /// All CRDs, without their versions.
+    pub(crate) crds: Vec<Arc<Value>>,
+}
+
+/// Holds the current catalog.
+pub(crate) struct CatalogCache {
+    /// Lazy, because a node that serves only etcd clients never needs it, and should not load the schemas.
+    current: LazyLock<watch::Sender<Arc<Catalog>>>,
+    reflector: Reflector,
+}
+
+impl CatalogCache {
+    pub(crate) fn new() -> Self {
+        let builtin = || {
+            let scheme = Arc::new(Scheme::builtin().clone());
+            watch::Sender::new(Arc::new(Catalog {
+                keys: ResourceIndex::new(&scheme),
+                documents: Documents::new(scheme.clone()),
+                scheme,
+                crds: Vec::new(),
+            }))
+        };
+        Self {
+            current: LazyLock::new(builtin),
+            reflector: Reflector::new(CRD_PREFIX),
+        }
+    }
+
+    /// Returns this member's catalog, which may be slightly stale.
+    pub(crate) fn current(&self) -> Arc<Catalog> {
+        self.current.borrow().clone()
+    }
+
+    /// Returns the current catalog, and a revision up to which it includes all CRDs.
+    pub(crate) fn current_with_revision(&self) -> (Arc<Catalog>, i64) {
+        // The catalog is replaced before the revision advances, so the revision must be read first.
+        let revision = self.reflector.synced_revision();
+        (self.current(), revision)
+    }
+
+    /// Returns a channel that receives each new catalog.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<Catalog>> {
+        self.current.subscribe()
+    }
+
+    /// Returns a catalog that includes every CRD write that was acknowledged before the call.
+    pub(crate) async fn latest(&self, storage: &StorageClient) -> Result<Arc<Catalog>, Status> {
+        storage.read_barrier().await?;
+        self.reflector
+            .wait_for_revision(storage.snapshot().revision)
+            .await?;
+        Ok(self.current())
+    }
+
+    /// Keeps the catalog up to date. Never returns.
+    pub(crate) async fn run(&self, storage: &StorageClient) {
+        debug_assert_eq!(meta::crds().key("", ""), CRD_PREFIX);
+        let mut index = CrdIndex::default();
+        let apply = |delta: Delta<'_>| {
+            if delta.is_relist {
+                index = CrdIndex::default();
+            }
+            for item in &delta.items {
+                index.apply(item)?;
+            }
+            self.publish(&index);
+            Ok(())
+        };
+        self.reflector.run(storage, apply).await;
+    }
+
+    fn publish(&self, index: &CrdIndex) {
+        let custom_resources = index
+            .0
+            .values()
+            .flat_map(|item| item.resources.iter().cloned());
+        let scheme = Arc::new(Scheme::builtin().with_custom_resources(custom_resources));
+        let new = Catalog {
+            keys: ResourceIndex::new(&scheme),
+            documents: self.current().documents.with(scheme.clone()),
+            scheme,
+            crds: index.0.values().map(|item| item.names.clone()).collect(),
+        };
+        self.current.send_replace(Arc::new(new));
+    }
+}
+
+/// All CRDs, by key.
+#[derive(Default)]
+struct CrdIndex(BTreeMap<Vec<u8>, CrdEntry>);
+
+struct CrdEntry {
+    resources: Vec<Arc<ApiResource>>,
+    /// The CRD without its versions, which are most of it.
+    names: Arc<Value>,
+}
+
+impl CrdIndex {
+    fn apply(&mut self, item: &DeltaItem<'_>) -> Result<(), Status> {
+        let DeltaItem {
+            key,
+            value: Some(value),
+            revision,
+        } = *item
+        else {
+            self.0.remove(item.key);
+            return Ok(());
+        };
+        let (mut crd, resources) = codec::decode_crd(value, revision)?;
+        let resources = resources.into_iter().map(Arc::new).collect();
+        if let Some(spec) = crd["spec"].as_object_mut() {
+            spec.remove("versions");
+        }
+        let names = Arc::new(crd);
+        self.0.insert(key.to_vec(), CrdEntry { resources, names });
+        Ok(())
+    }
+}

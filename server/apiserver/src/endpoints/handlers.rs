@@ -1,0 +1,440 @@
+//! Routes an authorized request. For a resource request, builds a [`Request`], acquires a seat and calls the registry.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream;
+use holdfast_machinery::auth::MASTERS_GROUP;
+use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_net::body::Body;
+use holdfast_net::listener::{RequestBody, RequestBodyError};
+use holdfast_net::offload::CallerStatus;
+use http::{HeaderValue, Response, StatusCode};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
+use tokio::runtime::Handle;
+
+use super::Handler;
+use super::filters::RequestContext;
+use crate::authentication::preconditions::AuthContext;
+use crate::discovery::{Catalog, documents};
+use crate::error::{method_not_allowed, path_not_found};
+use crate::flowcontrol::{RequestClass, Seat};
+use crate::registry::apiextensions::customresource::check_crd_current;
+use crate::request::path::{Path, Target};
+use crate::request::{Request, negotiation, options};
+use crate::response::RestResponse;
+use crate::storage::StorageError;
+use crate::{flowcontrol, meta, response};
+
+/// The maximum size of a request body.
+const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
+
+/// Subresources that need a connection to a kubelet. Discovery lists them because clients look for them. Without this
+/// list, a request for one of them would read, write or delete the whole object.
+const KUBELET_SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
+
+/// The timeout for reading a request body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Requests with a body of at least this size run on dedicated threads, so that they do not block other connections.
+const LARGE_BODY_BYTES: usize = 64 * 1024;
+
+/// How many large requests run concurrently, and how long others may be queued.
+pub(crate) const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
+const LARGE_REQUEST_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often a request is attempted while its CRD keeps changing.
+const MAX_CRD_ATTEMPTS: usize = 5;
+
+/// The body of a request. It is read once, and only after authorization.
+pub(crate) struct LazyBody {
+    pub(super) incoming: Option<RequestBody>,
+    pub(super) bytes: Bytes,
+}
+
+impl Handler {
+    /// Handles an authorized request.
+    pub(crate) async fn route(
+        self: &Arc<Self>,
+        context: &mut RequestContext<'_>,
+        auth: &AuthContext,
+    ) -> Result<Response<Body>, Status> {
+        let info = context.info.clone();
+        let (query, headers) = (&info.query, &info.headers);
+        let target = match &info.path {
+            Path::Resource(target) => target,
+            Path::Unknown => return Err(path_not_found()),
+            Path::Extension(_) if !info.is_read() => return Err(path_not_found()),
+            _ if !info.is_read() => return Err(method_not_allowed()),
+            Path::Root if self.is_page(&info) => {
+                return self.serve_extension("", query, &auth.user).await;
+            }
+            Path::Extension(name) => {
+                let _seat = self
+                    .flow_control
+                    .seat(&auth.user, context.peer.address.ip(), RequestClass::Get, 0)
+                    .await?;
+                return self.serve_extension(name, query, &auth.user).await;
+            }
+            Path::Version => return Ok(documents::version(self.registry.options.holdfast_version)),
+            Path::Health(check) => return self.health(check, query).ok_or_else(path_not_found),
+            Path::Metrics => {
+                let _seat = self
+                    .flow_control
+                    .seat(&auth.user, context.peer.address.ip(), RequestClass::List, 0)
+                    .await?;
+                let (content_type, text) = self.host.render_metrics();
+                return Ok(response::bytes_response(
+                    StatusCode::OK,
+                    HeaderValue::from_static(content_type),
+                    text.into(),
+                ));
+            }
+            Path::OpenId | Path::Jwks => return self.openid(info.path == Path::Jwks),
+            document => {
+                let _seat = self
+                    .flow_control
+                    .seat(&auth.user, context.peer.address.ip(), RequestClass::Get, 0)
+                    .await?;
+                let latest = self.catalogs.latest(&self.storage).await;
+                // Without a leader, serve the local state.
+                let catalog = latest.unwrap_or_else(|_| self.catalogs.current());
+                let found = catalog
+                    .documents
+                    .respond(document, query.get("hash"), headers);
+                return found.ok_or_else(path_not_found);
+            }
+        };
+        let resource = match find_resource(&self.catalogs.current(), target) {
+            Ok(resource) => resource,
+            // Its CRD may be new.
+            Err(_) => find_resource(&*self.catalogs.latest(&self.storage).await?, target)?,
+        };
+        context.is_served_resource = true;
+        // Execute exactly the verb that was authorized.
+        let std::borrow::Cow::Borrowed(verb) = info.verb else {
+            return Err(method_not_allowed());
+        };
+        let request = Request {
+            auth: auth.clone(),
+            verb,
+            output: negotiation::negotiate(headers, &resource, target, query, self.storage.now())?,
+            resource,
+            target: target.clone(),
+            query: query.clone(),
+            headers: headers.clone(),
+            body: Bytes::new(),
+        };
+        self.handle_resource_request(request, context).await
+    }
+
+    /// Waits for a flow control seat for a resource request.
+    async fn seat(
+        &self,
+        request: &Request,
+        context: &RequestContext<'_>,
+    ) -> Result<Seat<'_>, Status> {
+        let is_resumed = request.query.contains("resourceVersion")
+            && !request.query.contains("sendInitialEvents");
+        let class = match request.verb {
+            "get" => RequestClass::Get,
+            "watch" if is_resumed => RequestClass::Get,
+            "list" | "watch" if context.info.attributes().name.is_empty() => RequestClass::List,
+            "list" | "watch" => RequestClass::Get,
+            _ if request.body.len() >= LARGE_BODY_BYTES => RequestClass::LargeWrite,
+            _ => RequestClass::Write,
+        };
+        self.flow_control
+            .seat(
+                &request.auth.user,
+                context.peer.address.ip(),
+                class,
+                request.body.len(),
+            )
+            .await
+    }
+
+    /// Handles a resource request.
+    async fn handle_resource_request(
+        self: &Arc<Self>,
+        mut request: Request,
+        context: &mut RequestContext<'_>,
+    ) -> Result<Response<Body>, Status> {
+        check_verb_supported(&request)?;
+        if KUBELET_SUBRESOURCES.contains(&request.target.subresource.as_str()) {
+            return Err(self.kubelet_subresource_error(&request).await);
+        }
+        options::validate(&request)?;
+        if request.verb == "watch" {
+            // An administrator may start thousands of watches concurrently, which is more than the queue holds.
+            let seat = match request.auth.user.is_in_group(MASTERS_GROUP) {
+                true => None,
+                false => Some(self.seat(&request, context).await?),
+            };
+            let budget = seat.as_ref().map(Seat::response_budget).unwrap_or_default();
+            return self.registry.watch(&request, budget).await;
+        }
+        // Read the body first, so that a slow client does not occupy a seat.
+        if !context.info.is_read() {
+            if let Some(body) = context.body.incoming.take() {
+                context.body.bytes = read_body(body).await?;
+            }
+            request.body = context.body.bytes.clone();
+        }
+        // Requests that may wait for a conversion webhook do not take the seats of other requests.
+        let webhook = self.storage.webhooks.for_resource(&request.resource);
+        let seat = match &webhook {
+            Some(webhook) => flowcontrol::try_seat(&webhook.seats)?,
+            None => self.seat(&request, context).await?,
+        };
+        context.audit_context.record_request(&request);
+        let mut response = self.handle_with_current_crd(&mut request).await?;
+        context.audit_context.record_response(&request, &response);
+        response
+            .warnings
+            .extend(request.resource.deprecated.clone());
+        if matches!(request.verb, "create" | "update" | "patch") {
+            response
+                .warnings
+                .extend(no_effect_warning(&request.resource));
+        }
+        // The request keeps its seat while it waits, so a user who never reads responses is soon rejected.
+        let permit = seat
+            .response_budget()
+            .reserve(response.budget_charge())
+            .await;
+        let response = response.into_response(&request.output);
+        Ok(match permit {
+            Some(permit) => response.map(|body| {
+                Body::Abortable(Box::pin(
+                    body.map_frame(move |frame| frame.map_data(|bytes| permit.hold(bytes))),
+                ))
+            }),
+            None => response,
+        })
+    }
+
+    /// Executes a request. If it is rejected and its CRD has changed in the meantime, retries it with the new CRD.
+    async fn handle_with_current_crd(
+        self: &Arc<Self>,
+        request: &mut Request,
+    ) -> Result<RestResponse, Status> {
+        for _ in 0..MAX_CRD_ATTEMPTS {
+            let result = if request.body.len() < LARGE_BODY_BYTES {
+                self.registry.handle(request).await
+            } else {
+                self.handle_on_dedicated_thread(request.clone()).await
+            };
+            // A read has caught up with the leader, but the catalog may not have.
+            let result = match result {
+                Ok(response)
+                    if request.resource.custom.is_some()
+                        && matches!(request.verb, "get" | "list") =>
+                {
+                    check_crd_current(&self.registry, &request.resource)
+                        .await
+                        .map(|()| response)
+                }
+                result => result,
+            };
+            let error = match result {
+                Err(error) if request.resource.custom.is_some() && is_rejection(&error) => error,
+                result => return result,
+            };
+            let resource = find_resource(
+                &*self.catalogs.latest(&self.storage).await?,
+                &request.target,
+            )?;
+            let revision =
+                |resource: &ApiResource| resource.custom.as_ref().map(|crd_info| crd_info.revision);
+            if revision(&resource) == revision(&request.resource) {
+                return Err(error);
+            }
+            request.resource = resource;
+        }
+        Err(meta::too_many_conflicts(
+            &request.resource,
+            &request.target.name,
+        ))
+    }
+
+    /// Executes a request on a dedicated thread.
+    async fn handle_on_dedicated_thread(
+        self: &Arc<Self>,
+        request: Request,
+    ) -> Result<RestResponse, Status> {
+        let (handler, runtime) = (self.clone(), Handle::current());
+        let webhook = self.storage.webhooks.for_resource(&request.resource);
+        let large_requests = webhook
+            .as_ref()
+            .map_or(&self.large_requests, |webhook| &webhook.large_requests);
+        let work = move |_: &CallerStatus| runtime.block_on(handler.registry.handle(&request));
+        let result = large_requests
+            .run(Some(LARGE_REQUEST_QUEUE_TIMEOUT), work)
+            .await;
+        result.unwrap_or_else(|error| {
+            // Only a request that never started is certain to have changed nothing.
+            if error != holdfast_net::offload::OffloadError::Timeout {
+                return Err(StorageError::Stopped.into());
+            }
+            let message = "other large requests take too long, please try again later";
+            Err(Status::new(Reason::TooManyRequests, message).with_retry_after(1))
+        })
+    }
+
+    /// Returns the error for a request that only a kubelet could serve.
+    async fn kubelet_subresource_error(&self, request: &Request) -> Status {
+        if request.query.contains("dryRun") {
+            return Status::bad_request("dryRun is not supported");
+        }
+        let found = self
+            .storage
+            .read_barrier()
+            .await
+            .and_then(|()| self.storage.get(&request.key()));
+        let message = format!(
+            "{}/{} is not served yet: Holdfast does not connect to kubelets, so kubectl logs, exec, attach and port-forward \
+             do not work",
+            request.resource.plural, request.target.subresource
+        );
+        match found {
+            Ok(Some(_)) => Status::new(Reason::MethodNotAllowed, message),
+            Ok(None) if request.resource.plural == "services" => Status::new(
+                Reason::ServiceUnavailable,
+                format!(
+                    "no endpoints available for service {:?}",
+                    request.target.name
+                ),
+            ),
+            Ok(None) => Status::not_found(request.object_ref()),
+            Err(error) => error,
+        }
+    }
+
+    /// Ends a long-running response when its user loses the permission. The audit context lives as long as the body.
+    pub(crate) fn stream_while_authorized(
+        self: &Arc<Self>,
+        response: Response<Body>,
+        auth: AuthContext,
+        context: &mut RequestContext<'_>,
+    ) -> Response<Body> {
+        context.audit_context.record_started();
+        let state = (
+            self.clone(),
+            auth,
+            context.info.clone(),
+            std::mem::take(&mut context.audit_context),
+        );
+        response.map(|body| {
+            let Body::Other(body) = body else { return body };
+            let frames = stream::unfold((body, state), |(mut body, mut state)| async move {
+                let frame = body.frame().await?;
+                let (handler, auth, info, _) = &mut state;
+                handler
+                    .may_continue(auth, info)
+                    .await
+                    .then_some((frame, (body, state)))
+            });
+            Body::Other(Box::pin(StreamBody::new(frames)))
+        })
+    }
+}
+
+/// Returns whether an error means that the object was rejected or that a webhook failed, so that nothing was written.
+fn is_rejection(error: &Status) -> bool {
+    matches!(
+        error.reason,
+        Reason::Invalid
+            | Reason::BadRequest
+            | Reason::Conflict
+            | Reason::MethodNotAllowed
+            | Reason::Unknown
+    )
+}
+
+/// Returns the resource that a path names.
+fn find_resource(catalog: &Catalog, target: &Target) -> Result<Arc<ApiResource>, Status> {
+    let scheme = &catalog.scheme;
+    let found = scheme.find_resource(&target.group, &target.version, &target.plural);
+    let resource = found.ok_or_else(path_not_found)?;
+    let is_invalid = if resource.namespaced {
+        target.namespace.is_empty() && !target.name.is_empty()
+    } else {
+        !target.namespace.is_empty()
+    };
+    let has_subresource =
+        target.subresource.is_empty() || resource.subresource(&target.subresource).is_some();
+    if !is_invalid && !has_subresource && resource.custom.is_some() {
+        return Err(Status::not_found(meta::object_ref(resource, &target.name)));
+    }
+    if is_invalid || !has_subresource || target.has_trailing_path && target.subresource != "proxy" {
+        return Err(path_not_found());
+    }
+    Ok(resource.clone())
+}
+
+/// Returns a warning for resources that are stored but have no effect yet.
+fn no_effect_warning(resource: &ApiResource) -> Option<String> {
+    let missing = match resource.group.as_str() {
+        "flowcontrol.apiserver.k8s.io" => "each user gets the same share of the server",
+        "admissionregistration.k8s.io" => "no policy is enforced and no webhook is called",
+        "apiregistration.k8s.io" => "no request is forwarded",
+        _ => return None,
+    };
+    Some(format!("{} has no effect yet: {missing}", resource.kind))
+}
+
+/// Checks that the resource supports the verb at this path.
+fn check_verb_supported(request: &Request) -> Result<(), Status> {
+    let Request {
+        verb,
+        resource,
+        target,
+        ..
+    } = request;
+    let is_supported = match resource.subresource(&target.subresource) {
+        Some(subresource) => subresource.verbs.iter().any(|item| item == verb),
+        // Discovery lists fewer verbs for a terminating CRD, but its objects can still be modified.
+        None => resource.supports_verb(verb) || resource.custom.is_some(),
+    };
+    let fits_path = match *verb {
+        "create" => target.name.is_empty() == target.subresource.is_empty(),
+        "update" | "patch" => !target.name.is_empty(),
+        verb => !verb.is_empty(),
+    };
+    let lacks_namespace =
+        resource.namespaced && target.namespace.is_empty() && !matches!(*verb, "list" | "watch");
+    // Clients such as Crossplane rely on this difference between custom and built-in resources.
+    if lacks_namespace && resource.custom.is_some() {
+        return Err(path_not_found());
+    }
+    if !is_supported || !fits_path || lacks_namespace {
+        return Err(method_not_allowed());
+    }
+    Ok(())
+}
+
+/// Reads a request body, subject to a size limit and a timeout.
+async fn read_body(body: RequestBody) -> Result<Bytes, Status> {
+    let collected =
+        tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect());
+    match collected.await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Status::new(
+            Reason::RequestEntityTooLarge,
+            format!("Request entity too large: limit is {MAX_BODY_BYTES}"),
+        )),
+        Ok(Err(error)) => Err(match error.downcast_ref() {
+            Some(crowded @ RequestBodyError::Evicted) => {
+                Status::new(Reason::TooManyRequests, crowded.to_string()).with_retry_after(1)
+            }
+            _ => Status::bad_request(format!("the body of the request is incomplete: {error}")),
+        }),
+        Err(_) => Err(Status::new(
+            Reason::Timeout,
+            "the body of the request did not arrive in time",
+        )),
+    }
+}

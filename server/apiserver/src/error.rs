@@ -1,0 +1,55 @@
+//! Errors that several modules return.
+
+use holdfast_machinery::meta::status::{Reason, Status};
+
+/// Returns the error for a compacted revision.
+pub(crate) fn resource_version_too_old(requested: i64, compacted: i64) -> Status {
+    Status::new(
+        Reason::Expired,
+        format!("too old resource version: {requested} ({compacted})"),
+    )
+}
+
+/// Returns the error for a revision that does not exist yet.
+pub(crate) fn resource_version_too_large(requested: i64, current: i64) -> Status {
+    Status::new(
+        Reason::Timeout,
+        format!("Timeout: Too large resource version: {requested}, current: {current}"),
+    )
+    .with_cause("ResourceVersionTooLarge", "Too large resource version", "")
+    .with_retry_after(1)
+}
+
+/// Returns the error for an unreadable database. The member logs the cause and stops.
+pub(crate) fn storage_unreadable() -> Status {
+    Status::new(
+        Reason::InternalError,
+        "the database cannot be read; see the server's log",
+    )
+}
+
+/// Returns the error for an exhausted IP or port range.
+pub(crate) fn range_exhausted(message: &str) -> Status {
+    Status::new(Reason::InternalError, message)
+}
+
+/// Returns the error for a signing key that is missing or corrupt.
+pub(crate) fn no_signing_key() -> Status {
+    let message =
+        "there is no usable service account signing key; the leader generates one when it starts";
+    Status::new(Reason::ServiceUnavailable, message).with_retry_after(1)
+}
+
+pub(crate) fn path_not_found() -> Status {
+    Status::new(
+        Reason::NotFound,
+        "the server could not find the requested resource",
+    )
+}
+
+pub(crate) fn method_not_allowed() -> Status {
+    Status::new(
+        Reason::MethodNotAllowed,
+        "the server does not allow this method on the requested resource",
+    )
+}

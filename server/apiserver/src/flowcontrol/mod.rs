@@ -1,0 +1,373 @@
+//! Flow control: a user who overloads the server is queued and then gets 429, while other users are unaffected.
+//!
+//! Each user has a *flow*: a few seats for each request class, and a short queue. Flows belong to *priority levels*,
+//! each with its own concurrency limit. Tenants therefore cannot starve kubelets and controllers, and no one can starve
+//! administrators.
+
+pub(crate) mod decode_budget;
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_machinery::auth::{
+    ANONYMOUS_USER, MASTERS_GROUP, UserInfo, split_service_account_username,
+};
+use holdfast_machinery::meta::status::{Reason, Status};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::time::{sleep, timeout};
+
+/// The concurrency limits of a priority level. Established watches do not count.
+const MAX_READS_IN_FLIGHT: usize = 400;
+const MAX_WRITES_IN_FLIGHT: usize = 200;
+
+/// The seats of a flow for each [`RequestClass`]. Gets and writes mostly wait for the leader and the disk, while lists
+/// use the CPU. Large writes run on a few threads, of which a flow gets one.
+const SEATS_PER_FLOW: [usize; 4] = [2, 64, 32, 1];
+
+/// How many KiB of large responses the clients of a flow may leave unread. Watch events have a second budget of this
+/// size.
+const MAX_UNREAD_KIB: usize = 64 * 1024;
+
+/// The size that is charged for a response that is encoded while the client reads it.
+pub(crate) const STREAMED_RESPONSE_CHARGE: usize = 4 << 20;
+
+/// The maximum number of executing and queued requests of a flow. Each 64 KiB of a body count as one more request.
+const MAX_QUEUE_LENGTH: usize = 256;
+const WEIGHT_UNIT_BYTES: usize = 64 * 1024;
+
+/// How long a request may wait for a seat.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Rejections are delayed. Otherwise a client that retries immediately would get a larger share of the server than
+/// before.
+const REJECT_DELAY: Duration = Duration::from_millis(250);
+
+/// Idle flows are evicted when there are more flows than this.
+const MAX_FLOWS: usize = 8192;
+
+/// The kind of work that a request causes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RequestClass {
+    List,
+    Get,
+    Write,
+    LargeWrite,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PriorityLevel {
+    /// `system:masters`, which has no flows, as in kube-apiserver.
+    Administrators,
+    /// Kubelets and Kubernetes' controllers.
+    System,
+    Users,
+    Anonymous,
+}
+
+struct Flow {
+    queue: Arc<Semaphore>,
+    seats: [Arc<Semaphore>; 4],
+    response_budget: Arc<Semaphore>,
+    event_budget: Arc<Semaphore>,
+}
+
+/// Limits the bytes that a user's clients have not read yet, so that they cannot exhaust memory. The default value is
+/// unlimited.
+#[derive(Clone, Default)]
+pub(crate) struct ResponseBudget(Option<Arc<Flow>>);
+
+/// A part of a [`ResponseBudget`]. It is released when the last clone is dropped.
+#[derive(Clone)]
+pub(crate) struct BudgetPermit {
+    _permit: Arc<OwnedSemaphorePermit>,
+}
+
+impl ResponseBudget {
+    /// Waits until the budget can hold a response. Small responses are not charged.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Option<BudgetPermit> {
+        let flow = self.0.as_ref().filter(|_| bytes >= WEIGHT_UNIT_BYTES)?;
+        let permit = flow.response_budget.clone().acquire_many_owned(kib(bytes));
+        let _permit = Arc::new(Box::pin(permit).await.ok()?);
+        Some(BudgetPermit { _permit })
+    }
+
+    /// Charges watch events until they are sent. Returns `None` if the budget is exhausted: the events are already in
+    /// memory, so waiting would not help.
+    pub(crate) fn try_reserve_events(&self, bytes: Bytes) -> Option<Bytes> {
+        let Some(flow) = &self.0 else {
+            return Some(bytes);
+        };
+        let permit = flow
+            .event_budget
+            .clone()
+            .try_acquire_many_owned(kib(bytes.len()));
+        Some(Bytes::from_owner(BytesWithPermit(bytes, permit.ok()?)))
+    }
+}
+
+fn kib(bytes: usize) -> u32 {
+    u32::try_from(bytes.div_ceil(1024).min(MAX_UNREAD_KIB)).unwrap_or(u32::MAX)
+}
+
+impl BudgetPermit {
+    /// Returns the same bytes, which hold the permit until the connection has sent them.
+    pub(crate) fn hold(&self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(BytesWithPermit(bytes, self.clone()))
+    }
+}
+
+struct BytesWithPermit<T>(Bytes, T);
+
+impl<T> AsRef<[u8]> for BytesWithPermit<T> {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Seat<'_> {
+    pub(crate) fn response_budget(&self) -> ResponseBudget {
+        ResponseBudget(self.flow_permits.as_ref().map(|(flow, ..)| flow.clone()))
+    }
+}
+
+/// The state of all priority levels and flows.
+pub(crate) struct FlowControl {
+    /// The read and the write concurrency limit of each priority level.
+    levels: [[Semaphore; 2]; 4],
+    /// The queue that all administrators share.
+    administrators: Semaphore,
+    flows: Mutex<HashMap<String, Arc<Flow>>>,
+}
+
+/// Allows a request to execute until it is dropped.
+pub(crate) struct Seat<'a> {
+    _level_permit: SemaphorePermit<'a>,
+    flow_permits: Option<(Arc<Flow>, OwnedSemaphorePermit, OwnedSemaphorePermit)>,
+}
+
+impl Default for FlowControl {
+    fn default() -> Self {
+        Self {
+            levels: std::array::from_fn(|_| {
+                [
+                    Semaphore::new(MAX_READS_IN_FLIGHT),
+                    Semaphore::new(MAX_WRITES_IN_FLIGHT),
+                ]
+            }),
+            administrators: Semaphore::new(8 * MAX_QUEUE_LENGTH),
+            flows: Mutex::default(),
+        }
+    }
+}
+
+impl FlowControl {
+    /// Waits for a seat for a request with a body of `bytes` bytes.
+    pub(crate) async fn seat(
+        &self,
+        user: &UserInfo,
+        peer_ip: IpAddr,
+        class: RequestClass,
+        bytes: usize,
+    ) -> Result<Seat<'_>, Status> {
+        let address;
+        let (level, name) = match split_service_account_username(&user.name) {
+            _ if user.is_in_group(MASTERS_GROUP) => (PriorityLevel::Administrators, ""),
+            Some(("kube-system", _)) => (PriorityLevel::System, &*user.name),
+            // A tenant can create any number of service accounts, so those of a namespace share a flow.
+            Some((_, account)) => (
+                PriorityLevel::Users,
+                &user.name[..user.name.len() - account.len()],
+            ),
+            None if user.name == ANONYMOUS_USER => {
+                address = format!("{ANONYMOUS_USER}:{peer_ip}");
+                (PriorityLevel::Anonymous, &*address)
+            }
+            None if user.node().is_some() || user.name.starts_with("system:kube-") => {
+                (PriorityLevel::System, &*user.name)
+            }
+            None => (PriorityLevel::Users, &*user.name),
+        };
+        let level_seats = &self.levels[level as usize][usize::from(matches!(
+            class,
+            RequestClass::Write | RequestClass::LargeWrite
+        ))];
+        let weight = u32::try_from(1 + bytes / WEIGHT_UNIT_BYTES).unwrap_or(u32::MAX);
+        if level == PriorityLevel::Administrators {
+            return match try_seat(level_seats) {
+                Ok(seat) => Ok(seat),
+                Err(_) => Box::pin(self.wait_as_administrator(level_seats, weight)).await,
+            };
+        }
+        let flow = self.flow(name);
+        let Ok(queued) = flow.queue.clone().try_acquire_many_owned(weight) else {
+            sleep(REJECT_DELAY).await;
+            return Err(too_many_requests());
+        };
+        let seats = &flow.seats[class as usize];
+        // Most requests need not wait, and then need no timer.
+        let immediate = seats
+            .clone()
+            .try_acquire_owned()
+            .ok()
+            .zip(level_seats.try_acquire().ok());
+        let acquire = async {
+            Some((
+                seats.clone().acquire_owned().await.ok()?,
+                level_seats.acquire().await.ok()?,
+            ))
+        };
+        let (seat, level_permit) = match immediate {
+            Some(both) => both,
+            None => Box::pin(timeout(QUEUE_TIMEOUT, acquire))
+                .await
+                .ok()
+                .flatten()
+                .ok_or_else(too_many_requests)?,
+        };
+        Ok(Seat {
+            _level_permit: level_permit,
+            flow_permits: Some((flow.clone(), queued, seat)),
+        })
+    }
+
+    /// Queues an administrator's request. kube-apiserver never rejects these, and controllers send hundreds of
+    /// concurrent writes.
+    async fn wait_as_administrator<'a>(
+        &self,
+        level_seats: &'a Semaphore,
+        weight: u32,
+    ) -> Result<Seat<'a>, Status> {
+        let _queued = self
+            .administrators
+            .try_acquire_many(weight)
+            .map_err(|_| too_many_requests())?;
+        let level_permit = timeout(QUEUE_TIMEOUT, level_seats.acquire())
+            .await
+            .ok()
+            .and_then(Result::ok);
+        Ok(Seat {
+            _level_permit: level_permit.ok_or_else(too_many_requests)?,
+            flow_permits: None,
+        })
+    }
+
+    fn flow(&self, name: &str) -> Arc<Flow> {
+        let mut flows = self.flows.lock();
+        if let Some(flow) = flows.get(name) {
+            return flow.clone();
+        }
+        if flows.len() >= MAX_FLOWS && flows.len().is_multiple_of(MAX_FLOWS) {
+            flows.retain(|_, flow| {
+                Arc::strong_count(flow) > 1 || Arc::strong_count(&flow.response_budget) > 1
+            });
+        }
+        let flow = Arc::new(Flow {
+            queue: Arc::new(Semaphore::new(MAX_QUEUE_LENGTH)),
+            seats: SEATS_PER_FLOW.map(|seats| Arc::new(Semaphore::new(seats))),
+            response_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
+            event_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
+        });
+        flows.insert(name.to_owned(), flow.clone());
+        flow
+    }
+}
+
+/// Takes a seat from a semaphore, or fails with 429 if none is free.
+pub(crate) fn try_seat(level_seats: &Semaphore) -> Result<Seat<'_>, Status> {
+    let level_permit = level_seats.try_acquire().map_err(|_| too_many_requests())?;
+    Ok(Seat {
+        _level_permit: level_permit,
+        flow_permits: None,
+    })
+}
+
+fn too_many_requests() -> Status {
+    Status::new(
+        Reason::TooManyRequests,
+        "too many requests, please try again later",
+    )
+    .with_retry_after(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn service_accounts_of_a_namespace_share_a_queue_and_do_not_block_others() {
+        let (flow_control, other) = (
+            FlowControl::default(),
+            UserInfo::for_service_account("b", "u"),
+        );
+        let users: Vec<_> = (0..=MAX_QUEUE_LENGTH)
+            .map(|number| UserInfo::for_service_account("a", &format!("u{number}")))
+            .collect();
+        let list = |user| {
+            Box::pin(flow_control.seat(user, IpAddr::from([127, 0, 0, 1]), RequestClass::List, 0))
+        };
+        let mut requested: Vec<_> = users[1..].iter().map(list).collect();
+        // Without `unconstrained`, tokio's cooperative budget would make the polls return `Pending`.
+        let mut poll = |item: &mut _| tokio::task::unconstrained(item).now_or_never();
+        let running: Vec<_> = requested.iter_mut().filter_map(&mut poll).collect();
+        assert_eq!(running.len(), SEATS_PER_FLOW[0]);
+        assert_eq!(
+            list(&users[0]).await.err().unwrap().reason,
+            Reason::TooManyRequests
+        );
+        assert!(list(&other).now_or_never().unwrap().is_ok());
+        drop(running);
+        assert!(requested.swap_remove(SEATS_PER_FLOW[0]).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn administrator_waits_for_a_seat_unless_the_queue_is_full() {
+        let (flow_control, user) = (FlowControl::default(), UserInfo::new("a", &[MASTERS_GROUP]));
+        let write = |bytes| {
+            Box::pin(flow_control.seat(
+                &user,
+                IpAddr::from([127, 0, 0, 1]),
+                RequestClass::Write,
+                bytes,
+            ))
+        };
+        let mut running: Vec<_> = (0..MAX_WRITES_IN_FLIGHT)
+            .filter_map(|_| write(0).now_or_never())
+            .collect();
+        let mut waiting = write((8 * MAX_QUEUE_LENGTH - 1) * WEIGHT_UNIT_BYTES);
+        assert!((&mut waiting).now_or_never().is_none());
+        assert!(write(0).await.is_err());
+        running.pop();
+        assert!(waiting.await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_user_has_one_large_write_and_a_limit_for_unread_events() {
+        let (flow_control, user) = (
+            FlowControl::default(),
+            UserInfo::for_service_account("a", "u"),
+        );
+        let write = || {
+            Box::pin(flow_control.seat(
+                &user,
+                IpAddr::from([127, 0, 0, 1]),
+                RequestClass::LargeWrite,
+                WEIGHT_UNIT_BYTES,
+            ))
+        };
+        let seat = write().await.unwrap();
+        assert!(write().now_or_never().is_none());
+        let (budget, event) = (seat.response_budget(), Bytes::from(vec![0; 1 << 20]));
+        let mut existing: Vec<_> = (0..100)
+            .map_while(|_| budget.try_reserve_events(event.clone()))
+            .collect();
+        assert_eq!(existing.len(), 64);
+        existing.pop();
+        assert!(budget.try_reserve_events(event).is_some());
+    }
+}

@@ -1,0 +1,3 @@
+//! The `authentication.k8s.io` API group.
+
+pub(crate) mod tokenreview;

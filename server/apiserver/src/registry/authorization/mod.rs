@@ -1,0 +1,4 @@
+//! The `authorization.k8s.io` API group.
+
+pub(crate) mod selfsubjectrulesreview;
+pub(crate) mod subjectaccessreview;

@@ -1,0 +1,3 @@
+//! The `certificates.k8s.io` API group.
+
+pub(crate) mod certificatesigningrequest;

@@ -1,0 +1,147 @@
+//! The `pods/eviction` subresource. The transaction that evicts a pod also charges its PodDisruptionBudget, so
+//! concurrent drains never evict more pods than the budget allows.
+
+use holdfast_machinery::json::{Map, Value, json};
+use holdfast_machinery::meta::status::{ObjectRef, Reason, Status};
+use holdfast_machinery::selector::labels::LabelSelector;
+use http::StatusCode;
+
+use super::success_response;
+use crate::meta;
+use crate::registry::Registry;
+use crate::registry::generic::delete::DeleteOptions;
+use crate::registry::generic::mutation::Mutation;
+use crate::request::Request;
+use crate::response::RestResponse;
+use crate::storage::{Txn, codec};
+
+impl Registry {
+    /// Deletes a pod, if its PodDisruptionBudget allows it.
+    pub(crate) async fn evict(&self, request: &Request) -> Result<RestResponse, Status> {
+        let eviction = request.decode_body_as(("policy", "v1", "Eviction"))?;
+        if meta::field(&eviction, "name") != request.target.name {
+            return Err(Status::bad_request(
+                "name in URL does not match name in Eviction object",
+            ));
+        }
+        let mut delete_options = DeleteOptions::parse(&eviction["deleteOptions"], &request.query)?;
+        delete_options.is_dry_run |= request.is_dry_run();
+        delete_options.is_eviction = true;
+        // The transaction compares only the budgets that this member knows, so it must know all of them.
+        self.storage.read_barrier().await?;
+        self.write(request, Mutation::Delete(&delete_options))
+            .await?;
+        Ok(success_response(StatusCode::CREATED))
+    }
+}
+
+/// The maximum number of evictions in a budget that its controller has not observed yet.
+const MAX_DISRUPTED_PODS: usize = 2000;
+
+/// Charges the eviction of a pod to its budget. Fails if the budget does not allow it.
+pub(crate) fn charge_disruption_budget(
+    registry: &Registry,
+    pod: &Value,
+    txn: &mut Txn,
+) -> Result<(), Status> {
+    let phase = pod["status"]["phase"].as_str();
+    let is_not_running = matches!(phase, Some("Pending" | "Succeeded" | "Failed"));
+    if is_not_running || meta::is_terminating(pod) {
+        return Ok(());
+    }
+    let resource = meta::builtin("policy", "v1", "poddisruptionbudgets");
+    let namespace = meta::field(pod, "namespace");
+    let is_selected = |budget: &Value| {
+        let labels = LabelSelector::from_value(&budget["spec"]["selector"]);
+        labels.is_ok_and(|labels| labels.matches(pod))
+    };
+    let budgets =
+        registry
+            .storage
+            .list_decoded(&registry.storage.snapshot(), resource, namespace)?;
+    let budgets = budgets.filter(|budget| budget.as_ref().map_or(true, is_selected));
+    let mut budgets: Vec<Value> = budgets.take(2).collect::<Result<_, _>>()?;
+    let Some(mut budget) = budgets.pop() else {
+        return Ok(());
+    };
+    if !budgets.is_empty() {
+        let message = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+        return Err(Status::new(Reason::InternalError, message));
+    }
+    let number = |name: &str| budget["status"][name].as_i64().unwrap_or(0);
+    let (healthy, desired) = (number("currentHealthy"), number("desiredHealthy"));
+    let has_enough_healthy = desired > 0 && healthy >= desired;
+    // The budget does not count a pod that is not ready as healthy.
+    if !is_ready(pod)
+        && (has_enough_healthy || budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow")
+    {
+        return Ok(());
+    }
+    check_disruption_allowed(&budget, healthy, desired)?;
+    let allowed = number("disruptionsAllowed") - 1;
+    let now = registry.storage.now();
+    let status = &mut budget["status"];
+    status["disruptionsAllowed"] = json!(allowed);
+    status["disruptedPods"][meta::field(pod, "name")] = json!(meta::timestamp(now));
+    if allowed == 0 {
+        let condition = json!({
+            "type": "DisruptionAllowed", "status": "False", "reason": "InsufficientPods", "message": "",
+            "observedGeneration": budget["status"]["observedGeneration"],
+        });
+        meta::set_condition(&mut budget, condition, now);
+    }
+    let key = resource.key(namespace, meta::field(&budget, "name"));
+    let revision = meta::field(&budget, "resourceVersion").parse().unwrap_or(0);
+    txn.compare_mod_revision(&key, revision);
+    txn.put(&key, codec::encode(resource, &budget), 0);
+    Ok(())
+}
+
+fn is_ready(pod: &Value) -> bool {
+    let conditions = pod["status"]["conditions"].as_array();
+    let mut conditions = conditions.into_iter().flatten();
+    conditions.any(|item| item["type"] == "Ready" && item["status"] == "True")
+}
+
+/// Checks that a budget allows one more disruption.
+fn check_disruption_allowed(budget: &Value, healthy: i64, desired: i64) -> Result<(), Status> {
+    let name = meta::field(budget, "name");
+    let status = &budget["status"];
+    let number = |value: &Value| value.as_i64().unwrap_or(0);
+    let violation = |cause: &str| {
+        let message = "Cannot evict pod as it would violate the pod's disruption budget.";
+        let cause = format!("The disruption budget {name} {cause}");
+        Status::new(Reason::TooManyRequests, message).with_cause("DisruptionBudget", cause, "")
+    };
+    if number(&status["observedGeneration"]) < number(&budget["metadata"]["generation"]) {
+        return Err(violation("is still being processed by the server.").with_retry_after(10));
+    }
+    let disrupted = status["disruptedPods"].as_object().map_or(0, Map::len);
+    if disrupted > MAX_DISRUPTED_PODS {
+        let object_ref = ObjectRef {
+            group: "policy".to_owned(),
+            kind: "poddisruptionbudget".to_owned(),
+            name: name.to_owned(),
+        };
+        let message =
+            "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
+        return Err(Status::forbidden(object_ref, message));
+    }
+    if number(&status["disruptionsAllowed"]) > 0 {
+        return Ok(());
+    }
+    let conditions = status["conditions"].as_array().into_iter().flatten();
+    let mut failed = conditions
+        .filter(|item| item["type"] == "DisruptionAllowed" && item["reason"] == "SyncFailed")
+        .filter_map(|item| item["message"].as_str());
+    let message = match failed.next() {
+        Some(message) => {
+            format!("does not allow evicting pods currently because it failed sync: {message}")
+        }
+        None if healthy <= desired => {
+            format!("needs {desired} healthy pods and has {healthy} currently")
+        }
+        None => "does not allow evicting pods currently".to_owned(),
+    };
+    Err(violation(&message))
+}

@@ -1,0 +1,467 @@
+//! Services. Cluster IPs and node ports are allocated and released in the transaction that writes the Service.
+//!
+//! Each allocated IP is an `IPAddress` object, as in upstream, and each allocated port is a key. The transaction checks
+//! that they are free, so two Services never get the same one, whichever members write them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::net::Ipv4Addr;
+
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::meta::status::{ErrorType, FieldError, Status};
+use holdfast_machinery::scheme::api_resource::ApiResource;
+
+use crate::registry::Registry;
+use crate::registry::generic::strategy::Strategy;
+use crate::request::Request;
+use crate::storage::codec::StoredObject;
+use crate::storage::{Txn, codec};
+use crate::{error, meta};
+
+pub(crate) struct ServiceStrategy;
+
+impl Strategy for ServiceStrategy {
+    fn allow_create_on_subresource(&self, subresource: &str) -> bool {
+        subresource == "status"
+    }
+
+    fn begin_create(
+        &self,
+        registry: &Registry,
+        _request: &Request,
+        object: &mut Value,
+        txn: &mut Txn,
+    ) -> Result<(), Status> {
+        allocate(registry, &Allocations::default(), object, txn)
+    }
+
+    fn prepare_for_update(
+        &self,
+        _registry: &Registry,
+        old: &Value,
+        new: &mut Value,
+        subresource: &str,
+    ) {
+        if subresource.is_empty() {
+            preserve_allocations(old, new);
+        }
+    }
+
+    fn begin_update(
+        &self,
+        registry: &Registry,
+        _request: &Request,
+        old: &Value,
+        new: &mut Value,
+        txn: &mut Txn,
+    ) -> Result<(), Status> {
+        reallocate(registry, old, new, txn)
+    }
+
+    fn begin_delete(
+        &self,
+        resource: &ApiResource,
+        current: &StoredObject,
+        txn: &mut Txn,
+    ) -> Result<(), Status> {
+        release(&current.decode_object(resource)?.value, txn);
+        Ok(())
+    }
+}
+
+/// The node port range.
+const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
+
+/// The key prefix of allocated node ports.
+const NODE_PORT_PREFIX: &str = "/registry/ranges/servicenodeports/";
+
+/// How many random IPs are tried before the range is scanned in order.
+const MAX_RANDOM_ATTEMPTS: usize = 16;
+
+fn service_type(service: &Value) -> &str {
+    service["spec"]["type"].as_str().unwrap_or("ClusterIP")
+}
+
+fn needs_cluster_ip(service: &Value) -> bool {
+    service_type(service) != "ExternalName"
+}
+
+fn needs_node_ports(service: &Value) -> bool {
+    matches!(service_type(service), "NodePort")
+        || service_type(service) == "LoadBalancer"
+            && service["spec"]["allocateLoadBalancerNodePorts"] != json!(false)
+}
+
+/// Returns whether load balancers probe each node for local endpoints of the Service.
+fn needs_health_check_port(service: &Value) -> bool {
+    service_type(service) == "LoadBalancer" && service["spec"]["externalTrafficPolicy"] == "Local"
+}
+
+fn address_key(address: &str) -> String {
+    format!("/registry/ipaddresses/{address}")
+}
+
+fn port_key(port: i64) -> String {
+    format!("{NODE_PORT_PREFIX}{port}")
+}
+
+fn invalid(service: &Value, error: FieldError) -> Status {
+    let resource = meta::builtin("", "v1", "services");
+    meta::invalid(resource, meta::field(service, "name"), &[error])
+}
+
+/// The cluster IP and the node ports of a Service.
+#[derive(Default)]
+struct Allocations {
+    address: Option<String>,
+    ports: BTreeSet<i64>,
+}
+
+impl Allocations {
+    fn from_service(service: &Value) -> Self {
+        let spec = &service["spec"];
+        let address = spec["clusterIP"].as_str();
+        let address = address.filter(|address| !address.is_empty() && *address != "None");
+        let ports = spec["ports"].as_array().into_iter().flatten();
+        let ports = ports.filter_map(|port| port["nodePort"].as_i64());
+        let health = spec["healthCheckNodePort"].as_i64();
+        Self {
+            address: address.map(str::to_owned),
+            ports: ports.chain(health).filter(|port| *port != 0).collect(),
+        }
+    }
+}
+
+/// Allocates what an updated Service needs, and releases what it no longer needs.
+fn reallocate(
+    registry: &Registry,
+    old: &Value,
+    service: &mut Value,
+    txn: &mut Txn,
+) -> Result<(), Status> {
+    let before = Allocations::from_service(old);
+    allocate(registry, &before, service, txn)?;
+    let after = Allocations::from_service(service);
+    if let Some(address) = &before.address
+        && before.address != after.address
+    {
+        txn.delete(&address_key(address));
+    }
+    for port in before.ports.difference(&after.ports) {
+        txn.delete(&port_key(*port));
+    }
+    Ok(())
+}
+
+/// Releases the cluster IP and the node ports of a Service.
+fn release(service: &Value, txn: &mut Txn) {
+    let allocations = Allocations::from_service(service);
+    if let Some(address) = &allocations.address {
+        txn.delete(&address_key(address));
+    }
+    for port in &allocations.ports {
+        txn.delete(&port_key(*port));
+    }
+}
+
+/// Keeps the cluster IP and the node ports of a Service if an update omits them.
+fn preserve_allocations(old: &Value, new: &mut Value) {
+    preserve_health_check_port(old, new);
+    drop_type_dependent_fields(old, new);
+    if !needs_cluster_ip(new) || !needs_cluster_ip(old) {
+        return;
+    }
+    for name in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
+        if new["spec"][name].is_null() && !old["spec"][name].is_null() {
+            new["spec"][name] = old["spec"][name].clone();
+        }
+    }
+    if !needs_node_ports(new) || !needs_node_ports(old) {
+        return;
+    }
+    // Ports are identified by number and protocol.
+    let port_id = |port: &Value| (port["port"].to_string(), port["protocol"].to_string());
+    let mut before: HashMap<(String, String), &Value> = HashMap::new();
+    for port in old["spec"]["ports"].as_array().into_iter().flatten() {
+        before.entry(port_id(port)).or_insert(port);
+    }
+    for port in meta::items_mut(&mut new["spec"], "ports") {
+        let field = |name: &str| port.get(name).unwrap_or(&Value::Null).to_string();
+        if port.get("nodePort").and_then(Value::as_i64).unwrap_or(0) == 0
+            && let Some(same) = before.get(&(field("port"), field("protocol")))
+            && !same["nodePort"].is_null()
+        {
+            port.insert("nodePort", same["nodePort"].clone());
+        }
+    }
+}
+
+/// Drops the fields that only the former type of a Service allowed, unless the update changes them.
+fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
+    let is_balancer = |service: &Value| service_type(service) == "LoadBalancer";
+    let has_node_ports =
+        |service: &Value| is_balancer(service) || service_type(service) == "NodePort";
+    let is_external = |service: &Value| {
+        has_node_ports(service)
+            || service_type(service) == "ClusterIP" && service["spec"]["externalIPs"].is_array()
+    };
+    let mut obsolete = Vec::new();
+    if needs_cluster_ip(old) && !needs_cluster_ip(new) {
+        obsolete.extend([
+            "clusterIP",
+            "clusterIPs",
+            "ipFamilies",
+            "ipFamilyPolicy",
+            "internalTrafficPolicy",
+        ]);
+    }
+    if is_balancer(old) && !is_balancer(new) {
+        obsolete.extend(["allocateLoadBalancerNodePorts", "loadBalancerClass"]);
+        new["status"]["loadBalancer"] = json!({});
+    }
+    if is_external(old) && !is_external(new) {
+        obsolete.push("externalTrafficPolicy");
+    }
+    if has_node_ports(old)
+        && !has_node_ports(new)
+        && Allocations::from_service(new)
+            .ports
+            .is_subset(&Allocations::from_service(old).ports)
+    {
+        for port in meta::items_mut(&mut new["spec"], "ports") {
+            port.remove("nodePort");
+        }
+    }
+    if let Some(spec) = new["spec"].as_object_mut() {
+        spec.retain(|name, value| {
+            !obsolete.contains(&name.as_str()) || *value != old["spec"][name.as_str()]
+        });
+    }
+}
+
+/// Keeps the health check node port if an update omits it, and drops it once it is no longer needed.
+fn preserve_health_check_port(old: &Value, new: &mut Value) {
+    const NAME: &str = "healthCheckNodePort";
+    let existing = &old["spec"][NAME];
+    let is_needed = needs_health_check_port(new);
+    let Some(spec) = new["spec"].as_object_mut() else {
+        return;
+    };
+    let requested = spec.get(NAME).and_then(Value::as_i64).unwrap_or(0);
+    if !is_needed && Some(requested) == existing.as_i64() {
+        spec.remove(NAME);
+    } else if is_needed && requested == 0 && needs_health_check_port(old) && !existing.is_null() {
+        spec.insert(NAME, existing.clone());
+    }
+}
+
+fn allocate(
+    registry: &Registry,
+    before: &Allocations,
+    service: &mut Value,
+    txn: &mut Txn,
+) -> Result<(), Status> {
+    if !service["spec"].is_object() {
+        return Ok(());
+    }
+    if needs_cluster_ip(service) {
+        allocate_cluster_ip(registry, before, service, txn)?;
+    } else if let Some(spec) = service["spec"].as_object_mut() {
+        for name in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
+            spec.remove(name);
+        }
+    }
+    allocate_node_ports(registry, before, service, txn)
+}
+
+fn allocate_cluster_ip(
+    registry: &Registry,
+    before: &Allocations,
+    service: &mut Value,
+    txn: &mut Txn,
+) -> Result<(), Status> {
+    let requested = service["spec"]["clusterIP"]
+        .as_str()
+        .unwrap_or_default()
+        .to_owned();
+    let address = match requested.as_str() {
+        "None" => requested,
+        "" => find_free_ip(registry)?,
+        _ if before.address.as_deref() == Some(&requested) => requested,
+        _ => {
+            let is_free = match requested.parse::<Ipv4Addr>() {
+                Ok(address) if registry.options.service_cidr.contains(address) => {
+                    registry.storage.get(&address_key(&requested))?.is_none()
+                }
+                _ => {
+                    let detail = format!(
+                        "failed to allocate IP {requested}: the provided IP is not in the valid range. The range of valid \
+                         IPs is {}",
+                        registry.options.service_cidr
+                    );
+                    let error = FieldError::new("spec.clusterIPs", ErrorType::Invalid, detail)
+                        .with_value(json!([requested]));
+                    return Err(invalid(service, error));
+                }
+            };
+            if !is_free {
+                let detail =
+                    format!("failed to allocate IP {requested}: provided IP is already allocated");
+                let error = FieldError::new("spec.clusterIPs", ErrorType::Invalid, detail)
+                    .with_value(json!([requested]));
+                return Err(invalid(service, error));
+            }
+            requested
+        }
+    };
+    let spec = &mut service["spec"];
+    spec["clusterIP"] = json!(address);
+    spec["clusterIPs"] = json!([address]);
+    if spec["ipFamilies"].is_null() {
+        spec["ipFamilies"] = json!(["IPv4"]);
+    }
+    if spec["ipFamilyPolicy"].is_null() {
+        spec["ipFamilyPolicy"] = json!("SingleStack");
+    }
+    if address != "None" && before.address.as_deref() != Some(&address) {
+        let key = address_key(&address);
+        txn.compare_mod_revision(&key, 0);
+        txn.put(
+            &key,
+            codec::encode(
+                meta::builtin("networking.k8s.io", "v1", "ipaddresses"),
+                &ip_address_object(service, &address, registry.storage.now()),
+            ),
+            0,
+        );
+    }
+    Ok(())
+}
+
+/// Returns the `IPAddress` object that marks an IP as allocated.
+fn ip_address_object(service: &Value, address: &str, now: i64) -> Value {
+    json!({
+        "kind": "IPAddress",
+        "apiVersion": "networking.k8s.io/v1",
+        "metadata": {
+            "name": address,
+            "uid": uuid::Uuid::new_v4().to_string(),
+            "creationTimestamp": meta::timestamp(now),
+            "labels": {
+                "ipaddress.kubernetes.io/ip-family": "IPv4",
+                "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+            },
+        },
+        "spec": {
+            "parentRef": {
+                "resource": "services",
+                "namespace": meta::field(service, "namespace"),
+                "name": meta::field(service, "name"),
+            },
+        },
+    })
+}
+
+fn find_free_ip(registry: &Registry) -> Result<String, Status> {
+    let cidr = registry.options.service_cidr;
+    // The lowest IPs are reserved for Services that request a specific one, as long as others are free.
+    let (low, end) = ((cidr.size() / 16).clamp(2, 256), cidr.size() - 1);
+    let random =
+        (0..MAX_RANDOM_ATTEMPTS).map(|_| low + u32::from_be_bytes(meta::random()) % (end - low));
+    for host in random.chain(low..end).chain(2..low) {
+        let address = Ipv4Addr::from(cidr.base + host).to_string();
+        if registry.storage.get(&address_key(&address))?.is_none() {
+            return Ok(address);
+        }
+    }
+    Err(error::range_exhausted(
+        "range is full: no service address is free",
+    ))
+}
+
+fn allocate_node_ports(
+    registry: &Registry,
+    before: &Allocations,
+    service: &mut Value,
+    txn: &mut Txn,
+) -> Result<(), Status> {
+    let mut allocated = before.ports.clone();
+    if needs_node_ports(service) {
+        let count = service["spec"]["ports"].as_array().map_or(0, Vec::len);
+        for index in 0..count {
+            let requested = service["spec"]["ports"][index]["nodePort"].as_i64();
+            let field = format!("spec.ports[{index}].nodePort");
+            let port =
+                allocate_node_port(registry, service, (&field, requested), &mut allocated, txn)?;
+            service["spec"]["ports"][index]["nodePort"] = json!(port);
+        }
+    } else if service_type(service) != "LoadBalancer" {
+        for port in meta::items_mut(&mut service["spec"], "ports") {
+            if port.get("nodePort").and_then(Value::as_i64) == Some(0) {
+                port.remove("nodePort");
+            }
+        }
+    }
+    if needs_health_check_port(service) {
+        let requested = service["spec"]["healthCheckNodePort"].as_i64();
+        let field = "spec.healthCheckNodePort";
+        let port = allocate_node_port(registry, service, (field, requested), &mut allocated, txn)?;
+        service["spec"]["healthCheckNodePort"] = json!(port);
+    }
+    Ok(())
+}
+
+/// Allocates the requested port, or any free one. `allocated` are the ports that the Service already has.
+fn allocate_node_port(
+    registry: &Registry,
+    service: &Value,
+    (field, requested): (&str, Option<i64>),
+    allocated: &mut BTreeSet<i64>,
+    txn: &mut Txn,
+) -> Result<i64, Status> {
+    let port = match requested.unwrap_or(0) {
+        0 => find_free_port(registry, allocated)?,
+        requested => {
+            let message = if !NODE_PORTS.contains(&requested) {
+                "provided port is not in the valid range. The range of valid ports is 30000-32767"
+            } else if !allocated.contains(&requested)
+                && registry.storage.get(&port_key(requested))?.is_some()
+            {
+                "provided port is already allocated"
+            } else {
+                ""
+            };
+            if !message.is_empty() {
+                let error =
+                    FieldError::new(field, ErrorType::Invalid, message).with_value(requested);
+                return Err(invalid(service, error));
+            }
+            requested
+        }
+    };
+    if allocated.insert(port) {
+        let owner = format!(
+            "{}/{}",
+            meta::field(service, "namespace"),
+            meta::field(service, "name")
+        );
+        txn.compare_mod_revision(&port_key(port), 0);
+        let owner = codec::to_json(&json!({ "service": owner }));
+        txn.put(&port_key(port), codec::encode_opaque(owner), 0);
+    }
+    Ok(port)
+}
+
+fn find_free_port(registry: &Registry, allocated: &BTreeSet<i64>) -> Result<i64, Status> {
+    let first = NODE_PORTS.start();
+    let count = NODE_PORTS.end() - first + 1;
+    let from = i64::from(u16::from_be_bytes(meta::random()));
+    for step in 0..count {
+        let port = first + (from + step) % count;
+        if !allocated.contains(&port) && registry.storage.get(&port_key(port))?.is_none() {
+            return Ok(port);
+        }
+    }
+    Err(error::range_exhausted(
+        "range is full: no node port is free",
+    ))
+}

@@ -1,0 +1,458 @@
+//! The verbs that all resources share. Every write goes through one loop, like upstream's `GuaranteedUpdate`: read the
+//! object, plan the write, and commit the plan if nothing that it was derived from has changed.
+//!
+//! `mutation` builds the new object, with `patch` and `scale`. `create`, `update` and `delete` complete and validate
+//! it, and call the resource's [`Strategy`](strategy::Strategy).
+
+pub(crate) mod create;
+pub(crate) mod delete;
+pub(crate) mod get;
+pub(crate) mod mutation;
+pub(crate) mod patch;
+pub(crate) mod scale;
+pub(crate) mod strategy;
+pub(crate) mod update;
+pub(crate) mod watch;
+
+use std::sync::Arc;
+
+use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_machinery::{apiextensions, fieldmanager};
+use http::StatusCode;
+use tokio::sync::OwnedSemaphorePermit;
+
+use self::delete::{DeleteOptions, is_deletion_pending};
+use self::mutation::{DecodedBody, Mutation};
+use self::patch::Patch;
+use super::apiextensions::customresource::{check_crd_current, require_crd_unchanged};
+use super::{Registry, strategy_for};
+use crate::meta;
+use crate::request::negotiation::Representation;
+use crate::request::{Request, negotiation};
+use crate::response::RestResponse;
+use crate::storage::codec::{Object, StoredObject};
+use crate::storage::{Txn, codec};
+
+/// How often a write is attempted while its compares keep failing.
+const MAX_WRITE_ATTEMPTS: usize = 32;
+
+/// The space in a transaction that is reserved for compares and other operations.
+const TXN_OVERHEAD_BYTES: usize = 4096;
+
+/// The effect of a write on its object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Created,
+    Updated,
+    Unchanged,
+    Deleted,
+}
+
+/// A write that is ready to be committed.
+struct WritePlan {
+    key: String,
+    /// The currently stored object.
+    current: Option<StoredObject>,
+    object: Object,
+    outcome: Outcome,
+    /// The additional compares and operations of the transaction.
+    txn: Txn,
+    warnings: Vec<String>,
+}
+
+/// The result of a write.
+pub(crate) struct WriteResult {
+    /// Null if the response is built from `stored`. It is always set after a delete.
+    pub(crate) object: Object,
+    outcome: Outcome,
+    /// The stored form, so that the response need not encode the object again.
+    stored: Option<StoredObject>,
+    warnings: Vec<String>,
+}
+
+impl WritePlan {
+    fn into_result(self, stored: Option<StoredObject>) -> WriteResult {
+        let stored = stored.or(self.current.filter(|_| self.outcome == Outcome::Unchanged));
+        WriteResult {
+            object: self.object,
+            outcome: self.outcome,
+            stored,
+            warnings: self.warnings,
+        }
+    }
+}
+
+impl WriteResult {
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.outcome == Outcome::Deleted
+    }
+
+    fn response(self, request: &Request) -> Result<RestResponse, Status> {
+        let Request {
+            resource, output, ..
+        } = request;
+        let code = if self.outcome == Outcome::Created {
+            StatusCode::CREATED
+        } else {
+            StatusCode::OK
+        };
+        let mut response = match self.stored {
+            Some(stored) if responds_with_stored_form(request) => {
+                let mut json = Vec::new();
+                stored.write_json(resource, &mut json)?;
+                RestResponse::json(code, json)
+            }
+            _ if request.target.subresource == "scale" => {
+                RestResponse::scale(&scale::to_scale(resource, &self.object.value), output)
+            }
+            _ => RestResponse::object(code, resource, &self.object.into_value(), output),
+        };
+        response.warnings = self.warnings;
+        Ok(response)
+    }
+}
+
+impl Registry {
+    /// Handles any mutating request.
+    pub(crate) async fn mutate(&self, request: &Request) -> Result<RestResponse, Status> {
+        let resource = &request.resource;
+        let patch;
+        let mutation = match (request.verb, request.target.subresource.as_str()) {
+            ("delete", _) => {
+                return self
+                    .delete(request, &DeleteOptions::from_request(request)?)
+                    .await;
+            }
+            ("deletecollection", _) => {
+                return self
+                    .delete_collection(request, &DeleteOptions::from_request(request)?)
+                    .await;
+            }
+            // The legacy path, `POST ../bindings`, does not name the pod.
+            ("create", subresource)
+                if subresource == "binding"
+                    || resource.group.is_empty() && resource.kind == "Binding" =>
+            {
+                return self.bind(request).await;
+            }
+            ("create", "eviction") => return self.evict(request).await,
+            ("create", _) => Mutation::Create(None),
+            ("update", _) => Mutation::Update,
+            _ => match negotiation::patch_type(&request.headers, resource)? {
+                Some(patch_type) => {
+                    patch = Patch::decode(patch_type, &request.body)?;
+                    Mutation::Patch(&patch)
+                }
+                None => Mutation::Apply,
+            },
+        };
+        self.write(request, mutation).await?.response(request)
+    }
+
+    /// Creates an object on behalf of the server.
+    pub(crate) async fn create_internal(
+        &self,
+        resource: &Arc<ApiResource>,
+        namespace: &str,
+        object: Value,
+    ) -> Result<(), Status> {
+        let request = self.internal_request("create", resource, namespace, "");
+        Box::pin(self.write(&request, Mutation::Create(Some(&object))))
+            .await
+            .map(drop)
+    }
+
+    /// Deletes an object, or starts its deletion, on behalf of the server.
+    pub(crate) async fn delete_internal(
+        &self,
+        resource: &Arc<ApiResource>,
+        namespace: &str,
+        name: &str,
+        delete_options: &DeleteOptions,
+    ) -> Result<WriteResult, Status> {
+        Box::pin(self.write(
+            &self.internal_request("delete", resource, namespace, name),
+            Mutation::Delete(delete_options),
+        ))
+        .await
+    }
+
+    /// Executes a mutation. The first attempt uses the local snapshot, which may be stale; if it writes, the
+    /// transaction detects that. Any other result is returned only after this member has caught up with the leader.
+    pub(crate) async fn write(
+        &self,
+        request: &Request,
+        mutation: Mutation<'_>,
+    ) -> Result<WriteResult, Status> {
+        let is_dry_run = match mutation {
+            Mutation::Delete(delete_options) => delete_options.is_dry_run,
+            _ => request.is_dry_run(),
+        };
+        for attempt in 0..MAX_WRITE_ATTEMPTS {
+            // A stale read is safe for an internal update: controllers see every change, and then reconcile again.
+            let is_caught_up = attempt > 0 || matches!(mutation, Mutation::Internal(_));
+            let _memory = self.reserve_memory(request, mutation).await?;
+            let mut unchanged = None;
+            let mut warnings = Vec::new();
+            let sent = mutation.decode_body(request, &mut warnings)?;
+            match self
+                .plan(request, (mutation, sent), warnings, is_caught_up)
+                .await
+            {
+                Ok(plan) if plan.outcome != Outcome::Unchanged && !is_dry_run => {
+                    if let Some(written) = self.commit(request, mutation, plan).await? {
+                        return Ok(written);
+                    }
+                }
+                planned if is_caught_up => return planned.map(|plan| plan.into_result(None)),
+                planned => {
+                    unchanged = planned
+                        .ok()
+                        .filter(|plan| plan.outcome == Outcome::Unchanged)
+                }
+            }
+            request.auth.revalidate(&self.storage).await?;
+            check_crd_current(self, &request.resource).await?;
+            let revision = |stored: &StoredObject| stored.revision;
+            if let Some(plan) = unchanged
+                && self.storage.get(&plan.key)?.as_ref().map(revision)
+                    == plan.current.as_ref().map(revision)
+            {
+                return Ok(plan.into_result(None));
+            }
+        }
+        Err(meta::too_many_conflicts(
+            &request.resource,
+            &request.target.name,
+        ))
+    }
+
+    /// Waits until the stored object may be decoded.
+    async fn reserve_memory(
+        &self,
+        request: &Request,
+        mutation: Mutation<'_>,
+    ) -> Result<Option<OwnedSemaphorePermit>, Status> {
+        if matches!(mutation, Mutation::Create(_)) {
+            return Ok(None);
+        }
+        let bytes = self.storage.stored_size(&request.key());
+        let webhook = self.storage.webhooks.for_resource(&request.resource);
+        let budget = webhook
+            .as_ref()
+            .map_or(&self.decode_budget, |webhook| &webhook.decode_budget);
+        let peak = &self.metrics.decoded_peak_bytes;
+        budget.acquire(bytes, peak).await
+    }
+
+    async fn plan(
+        &self,
+        request: &Request,
+        (mutation, sent): (Mutation<'_>, DecodedBody),
+        mut warnings: Vec<String>,
+        is_caught_up: bool,
+    ) -> Result<WritePlan, Status> {
+        let (resource, key) = (&request.resource, request.key());
+        let current = match mutation {
+            Mutation::Create(_) => None,
+            _ => self.storage.get_converted(resource, &key).await?,
+        };
+        let mut txn = Txn::default();
+        let Some(stored) = &current else {
+            let is_rejected = matches!(mutation, Mutation::Update) && !resource.creates_on_update;
+            let subresource = &request.target.subresource;
+            let may_create = subresource.is_empty()
+                || strategy_for(resource).allow_create_on_subresource(subresource);
+            if is_rejected || !may_create {
+                return Err(Status::not_found(request.object_ref()));
+            }
+            let new = self
+                .apply_mutation(request, resource, (mutation, sent), None, &mut warnings)
+                .await?;
+            self.admission
+                .authorize_write(request, None, Some(&new.value), &mut txn)
+                .await?;
+            let is_create = matches!(mutation, Mutation::Create(_));
+            let mut plan =
+                self.plan_create(request, new, txn, warnings, is_caught_up && is_create)?;
+            drop_applied_nulls(resource, mutation, &mut plan.object.value)?;
+            return Ok(plan);
+        };
+        let (old, mut new);
+        if let Mutation::Delete(delete_options) = mutation {
+            old = stored.decode_object(resource)?;
+            self.admission
+                .authorize_write(request, Some(&old.value), None, &mut txn)
+                .await?;
+            let Some(value) = self.before_delete(request, &old.value, delete_options, &mut txn)?
+            else {
+                return Ok(WritePlan {
+                    key,
+                    current,
+                    object: old,
+                    outcome: Outcome::Deleted,
+                    txn,
+                    warnings,
+                });
+            };
+            new = Object {
+                value,
+                managed_fields: old.managed_fields.clone(),
+            };
+        } else {
+            old = stored.decode_object(resource)?;
+            new = match request.target.subresource.as_str() {
+                "scale" => {
+                    Box::pin(self.apply_scale_mutation(
+                        request,
+                        (mutation, sent),
+                        &old,
+                        &mut warnings,
+                    ))
+                    .await?
+                }
+                _ => {
+                    self.apply_mutation(
+                        request,
+                        resource,
+                        (mutation, sent),
+                        Some(&old),
+                        &mut warnings,
+                    )
+                    .await?
+                }
+            };
+        }
+        let is_client_write = !matches!(mutation, Mutation::Delete(_) | Mutation::Internal(_));
+        if is_client_write {
+            self.admission
+                .authorize_write(request, Some(&old.value), Some(&new.value), &mut txn)
+                .await?;
+            warnings.extend(update::before_update(
+                self,
+                request,
+                &old.value,
+                &mut new.value,
+            )?);
+            drop_applied_nulls(resource, mutation, &mut new.value)?;
+        }
+        let is_same = new.value == old.value
+            && fieldmanager::equal_ignoring_timestamps(&new.managed_fields, &old.managed_fields);
+        let outcome = if is_same
+            && !(is_client_write && self.storage.needs_migration(resource, &key)?)
+        {
+            new = old;
+            Outcome::Unchanged
+        } else if meta::is_terminating(&new.value) && !is_deletion_pending(resource, &new.value) {
+            Outcome::Deleted
+        } else {
+            strategy_for(resource).begin_update(
+                self,
+                request,
+                &old.value,
+                &mut new.value,
+                &mut txn,
+            )?;
+            self.admission
+                .validate_update(resource, &old.value, &new.value, &mut txn)?;
+            Outcome::Updated
+        };
+        Ok(WritePlan {
+            key,
+            current,
+            object: new,
+            outcome,
+            txn,
+            warnings,
+        })
+    }
+
+    /// Commits a plan in one transaction. Returns `None` if something that it was derived from has changed.
+    async fn commit(
+        &self,
+        request: &Request,
+        mutation: Mutation<'_>,
+        mut plan: WritePlan,
+    ) -> Result<Option<WriteResult>, Status> {
+        let (resource, object) = (&request.resource, &mut plan.object);
+        let (revision, mut lease) = plan
+            .current
+            .as_ref()
+            .map_or((0, 0), |current| (current.revision, current.lease));
+        let mut txn = std::mem::take(&mut plan.txn);
+        txn.compare_mod_revision(&plan.key, revision);
+        request.auth.identity.add_compares(&mut txn);
+        request.auth.permission.add_compares(&mut txn);
+        let mut stored = None;
+        if plan.outcome == Outcome::Deleted {
+            // Release the allocations of the stored object, not those of the final update.
+            if let Some(current) = &plan.current {
+                strategy_for(resource).begin_delete(resource, current, &mut txn)?;
+            }
+            txn.delete(&plan.key);
+        } else {
+            require_crd_unchanged(resource, &mut txn);
+            if plan.outcome == Outcome::Created
+                && let Some(event) = strategy_for(resource).creation_event(self, &object.value)?
+            {
+                let events = meta::builtin("", "v1", "events");
+                let key = events.key(
+                    meta::field(&event, "namespace"),
+                    meta::field(&event, "name"),
+                );
+                let lease = self.storage.lease(events.ttl).await?;
+                txn.put(&key, codec::encode(events, &event), lease);
+            }
+            if resource.ttl > 0 {
+                lease = self.storage.lease(resource.ttl).await?;
+            }
+            let mut encoded = self.storage.encode(resource, object).await?;
+            // An object that is too large with `managedFields` is stored without them, except by an apply, which needs
+            // them.
+            if encoded.size() + TXN_OVERHEAD_BYTES > self.storage.max_bytes
+                && !matches!(mutation, Mutation::Apply)
+            {
+                object.managed_fields = "".into();
+                encoded = self.storage.encode(resource, object).await?;
+            }
+            txn.put(&plan.key, encoded.clone(), lease);
+            stored = Some(encoded);
+            // Free the decoded object now, so that the next request reuses its memory while that is still in the CPU
+            // cache.
+            if responds_with_stored_form(request) && !matches!(mutation, Mutation::Delete(_)) {
+                *object = Object::default();
+            }
+        }
+        let Some(revision) = self.storage.commit(txn, &request.auth.user.name).await? else {
+            return Ok(None);
+        };
+        codec::set_resource_version(&mut object.value, revision);
+        Ok(Some(plan.into_result(stored.map(|encoded| StoredObject {
+            encoded,
+            revision,
+            lease,
+        }))))
+    }
+}
+
+/// Drops the nulls that an apply has left in fields that are not `nullable`. As in upstream, validation and the
+/// generation check see them, but readers do not.
+fn drop_applied_nulls(
+    resource: &ApiResource,
+    mutation: Mutation<'_>,
+    object: &mut Value,
+) -> Result<(), Status> {
+    if let (Mutation::Apply, Some(crd)) = (mutation, &resource.custom) {
+        *object = apiextensions::coerce(crd, object.take())?.value;
+    }
+    Ok(())
+}
+
+/// Returns whether the response to a write is the object as it is stored.
+fn responds_with_stored_form(request: &Request) -> bool {
+    request.output.representation == Representation::Object
+        && request.resource.webhook().is_none()
+        && request.target.subresource != "scale"
+}

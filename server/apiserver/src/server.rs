@@ -1,0 +1,168 @@
+//! Assembles the API server.
+
+use std::io;
+use std::sync::Arc;
+
+use holdfast_net::body::Body;
+use holdfast_net::listener::{Peer, RequestBody, Serve};
+use holdfast_net::offload::Offload;
+use http::Response;
+use tokio::sync::watch;
+
+use crate::admission::Admission;
+use crate::audit::{Audit, Backend};
+use crate::authentication::{Authenticator, TokenAuthenticators};
+use crate::authorization::Authorizer;
+use crate::controllers;
+use crate::controllers::bootstrap::BootstrapState;
+use crate::discovery::CatalogCache;
+use crate::endpoints::Handler;
+use crate::endpoints::extension::Extension;
+use crate::endpoints::handlers::MAX_CONCURRENT_LARGE_REQUESTS;
+use crate::flowcontrol::FlowControl;
+use crate::flowcontrol::decode_budget::DecodeBudget;
+use crate::metrics::Metrics;
+use crate::options::{AuthOptions, Host, Options};
+use crate::registry::Registry;
+use crate::storage::Storage;
+use crate::storage::client::StorageClient;
+use crate::webhook::{Webhook, load_webhook};
+
+/// [`AuthOptions`] with the contents of the files that they name.
+pub struct AuthConfig {
+    options: AuthOptions,
+    tokens: TokenAuthenticators,
+    authorization_webhook: Option<Webhook>,
+    audit: Option<Audit>,
+}
+
+impl AuthConfig {
+    /// Loads the files that the options name. If there is an audit log, calls `start_audit_backend` with its output.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message that names the flag and the file that cannot be used.
+    pub fn load(
+        options: AuthOptions,
+        start_audit_backend: impl FnOnce(Box<dyn io::Write + Send>) -> io::Result<Arc<dyn Backend>>,
+    ) -> Result<Self, String> {
+        let webhook = options
+            .authorization_webhook
+            .as_deref()
+            .map(|path| load_webhook("authorization-webhook-config-file", path));
+        Ok(Self {
+            tokens: TokenAuthenticators::open(&options)?,
+            authorization_webhook: webhook.transpose()?,
+            audit: options
+                .audit
+                .as_ref()
+                .map(|audit| Audit::open(audit, start_audit_backend))
+                .transpose()?,
+            options,
+        })
+    }
+}
+
+/// The Kubernetes API server of one member. Pass it to a listener, and spawn [`ApiServer::run`].
+pub struct ApiServer {
+    handler: Arc<Handler>,
+}
+
+impl ApiServer {
+    /// Creates the server and registers its metrics.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `metrics` already has the metrics of an API server.
+    pub fn new(
+        storage: Arc<dyn Storage>,
+        host: Box<dyn Host>,
+        extension: Box<dyn Extension>,
+        auth: AuthConfig,
+        options: Options,
+        metrics: &prometheus::Registry,
+    ) -> Self {
+        let storage = StorageClient::new(storage, options.max_request_bytes);
+        let metrics =
+            Arc::new(Metrics::register(metrics).expect("the metrics are registered once"));
+        let auth_options = Arc::new(auth.options);
+        let catalogs = Arc::new(CatalogCache::new());
+        let authenticator = Arc::new(Authenticator::new(
+            storage.clone(),
+            auth_options.clone(),
+            auth.tokens,
+        ));
+        let authorizer = Arc::new(Authorizer::new(
+            storage.clone(),
+            auth_options.clone(),
+            auth.authorization_webhook,
+        ));
+        let registry = Registry {
+            storage: storage.clone(),
+            catalogs: catalogs.clone(),
+            authenticator: authenticator.clone(),
+            authorizer: authorizer.clone(),
+            admission: Admission::new(
+                storage.clone(),
+                authorizer.clone(),
+                catalogs.clone(),
+                auth_options.clone(),
+            ),
+            options,
+            auth_options: auth_options.clone(),
+            metrics: metrics.clone(),
+            decode_budget: DecodeBudget::default(),
+        };
+        let handler = Handler {
+            storage,
+            catalogs,
+            authenticator,
+            authorizer,
+            registry,
+            auth_options,
+            audit: auth.audit,
+            flow_control: FlowControl::default(),
+            large_requests: Offload::new(MAX_CONCURRENT_LARGE_REQUESTS),
+            bootstrap_state: BootstrapState::default(),
+            metrics,
+            host,
+            extension,
+        };
+        Self {
+            handler: Arc::new(handler),
+        }
+    }
+
+    /// Runs the reflectors, and the controllers whenever this member is the leader. Never returns.
+    pub async fn run(self: Arc<Self>) {
+        let handler = &*self.handler;
+        tokio::join!(
+            handler.catalogs.run(&handler.storage),
+            handler.authorizer.rbac.run(&handler.storage),
+            controllers::run(&handler.registry, &*handler.host, &handler.bootstrap_state),
+        );
+    }
+
+    /// Returns a channel that turns true once this member has created the bootstrap objects, or a health check has seen
+    /// them.
+    pub fn bootstrapped(&self) -> watch::Receiver<bool> {
+        self.handler.bootstrap_state.0.subscribe()
+    }
+
+    /// Flushes the audit log. Call it on shutdown.
+    pub fn flush_audit_log(&self) {
+        if let Some(audit) = &self.handler.audit {
+            audit.flush();
+        }
+    }
+}
+
+impl Serve for ApiServer {
+    fn respond(
+        &self,
+        peer: &Peer,
+        request: http::Request<RequestBody>,
+    ) -> impl Future<Output = Response<Body>> + Send {
+        self.handler.serve(peer, request)
+    }
+}

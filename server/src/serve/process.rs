@@ -1,0 +1,295 @@
+//! A node as a process: it says what it starts with, serves until a signal or a fault, and ends.
+
+use std::io::{self, IsTerminal as _, Write as _};
+use std::net::SocketAddr;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, ExitCode};
+
+use holdfast_apiserver::pki::KUBECONFIG;
+use holdfast_net::tls::{ClientAuthMode, Settings};
+use holdfast_net::url::ListenUrl;
+use holdfast_store::internal::runtime::rlimit;
+use holdfast_store::internal::storage::data_dir::is_quarantined;
+use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
+use tokio::runtime::Handle;
+
+use super::{API, CLIENTS, HTTP, METRICS, Running, StartError, quarantine, start, systemd};
+use crate::config::{Config, ConfigWarning};
+use crate::logging;
+use crate::signals::Signals;
+
+/// Runs a node as a process: until a signal, or until it cannot go on.
+pub fn run(config: Config) -> ExitCode {
+    if let Err(error) = logging::start(&config.log) {
+        let _ = writeln!(io::stderr(), "holdfast: {error}");
+        return ExitCode::FAILURE;
+    }
+    let code = serve(config);
+    logging::flush();
+    code
+}
+
+fn serve(config: Config) -> ExitCode {
+    // First of all: threads need address space, too.
+    if let Err(error) = rlimit::address_space(config.store.memory.total()) {
+        return fail(&error.into());
+    }
+    let runtime = match tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(&error.into()),
+    };
+    runtime.block_on(async {
+        let mut signals = match Signals::new(config.ends_with_stdin) {
+            Ok(signals) => signals,
+            Err(error) => return fail(&error.into()),
+        };
+        announce(&config);
+        rlimit::raise_open_files();
+        let banner = banner(&config);
+        let settings = config.clone();
+        let started = tokio::select! {
+            started = tokio::task::spawn_blocking(move || start(config)) => started,
+            // End without cleaning up: a process may die at any point of its start.
+            name = signals.next() => {
+                tracing::info!(signal = name, "received signal while starting; ending at once");
+                logging::flush();
+                std::process::exit(0);
+            }
+        };
+        let running = match started.map_err(io::Error::other) {
+            Ok(Ok(running)) => running,
+            Ok(Err(error)) if error.is_quarantine() => {
+                return quarantine::stay(&settings, &holdfast_store::internal::types::error_chain(&error), &mut signals).await;
+            }
+            // This member was quarantined while it was starting: another member found out why.
+            Ok(Err(_)) if is_quarantined(&settings.store.data_dir) => return begin_anew(),
+            Ok(Err(error)) => return fail(&error),
+            Err(error) => return fail(&error.into()),
+        };
+        tracing::info!("ready to serve client requests");
+        for bound in running.bound(CLIENTS) {
+            if bound.schemes.plain {
+                tracing::info!(
+                    traffic = "grpc+http",
+                    address = %bound,
+                    "serving client traffic insecurely; this is strongly discouraged!"
+                );
+            }
+            if bound.schemes.tls {
+                tracing::info!(traffic = "grpc+http", address = %bound, "serving client traffic securely");
+            }
+        }
+        for (listener, traffic) in [(HTTP, "http"), (METRICS, "metrics")] {
+            for bound in running.bound(listener) {
+                let how = if bound.schemes.plain { "without" } else { "with" };
+                tracing::info!(traffic, address = %bound, "serving {how} encryption");
+            }
+        }
+        for bound in running.bound(API) {
+            let traffic = if bound.schemes.tls { "https" } else { "http" };
+            tracing::info!(traffic, address = %bound, "serving the Kubernetes API");
+        }
+        if running.bound(API).is_empty() {
+            tracing::info!("the Kubernetes API is off; --listen-api-urls turns it on");
+        }
+        systemd::tell("READY=1");
+        if io::stdout().is_terminal() || std::env::args_os().len() == 1 {
+            // It comes last, where people look for it.
+            logging::flush();
+            // Nobody reads it if this fails.
+            let _ = io::stdout().write_all(banner(running.client_addr()).as_bytes());
+        }
+        let ending = tokio::select! {
+            name = signals.next() => Ok(name),
+            reason = running.node().failed() => Err(reason),
+        };
+        match ending {
+            Ok(name) => {
+                tracing::info!(signal = name, "received signal; shutting down");
+                systemd::tell("STOPPING=1");
+                stop(running, &mut signals).await
+            }
+            // Its state is not written any more: that cannot be trusted. Everything acknowledged is in the log.
+            Err(reason) => {
+                tracing::error!(target: logging::FATAL, reason, "the node cannot go on");
+                if is_quarantined(&settings.store.data_dir) {
+                    return begin_anew();
+                }
+                // Its threads may still be working, also in the database, so nothing is closed under them.
+                std::mem::forget(running);
+                ExitCode::FAILURE
+            }
+        }
+    })
+}
+
+/// Runs the program anew in this process, with the same arguments and process id. A quarantined node has no use for its
+/// memory and its threads, and the new start says why the node does not take part.
+fn begin_anew() -> ExitCode {
+    let mut arguments = std::env::args_os();
+    let mut command = Command::new("/proc/self/exe");
+    if let Some(name) = arguments.next() {
+        command.arg0(name);
+    }
+    logging::flush();
+    let error = command.args(arguments).exec();
+    tracing::error!(%error, "cannot restart; start the node again to see why it does not take part in the cluster");
+    ExitCode::FAILURE
+}
+
+/// Ends a node in order, unless a second signal comes meanwhile.
+async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
+    // Stop on another thread: parts of this block, and signals must be heard meanwhile.
+    let runtime = Handle::current();
+    let stopped = tokio::task::spawn_blocking(move || runtime.block_on(running.stop()));
+    tokio::select! {
+        stopped = stopped => {
+            if let Err(error) = stopped {
+                tracing::error!(error = holdfast_store::internal::types::error_chain(&error), "the stop failed");
+                return ExitCode::FAILURE;
+            }
+            tracing::info!("stopped");
+            ExitCode::SUCCESS
+        }
+        name = signals.next() => {
+            tracing::warn!(
+                signal = name,
+                "received a second signal; ending at once, and the next start recovers from the log"
+            );
+            logging::flush();
+            std::process::exit(1);
+        }
+    }
+}
+
+/// Ends a start that failed, with a line for machines and, at a terminal, one for people.
+fn fail(error: &StartError) -> ExitCode {
+    let text = holdfast_store::internal::types::error_chain(error);
+    tracing::error!(target: logging::FATAL, error = text, "cannot start");
+    if io::stderr().is_terminal() {
+        logging::flush();
+        let _ = writeln!(io::stderr(), "\nholdfast: {text}");
+    }
+    ExitCode::FAILURE
+}
+
+/// Logs what is starting, and which settings do not do what their author may think.
+fn announce(config: &Config) {
+    let list = |urls: &[ListenUrl]| {
+        urls.iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join(",")
+    };
+    tracing::info!(
+        holdfast_version = HOLDFAST_VERSION,
+        etcd_version = ETCD_VERSION,
+        name = config.store.name,
+        data_dir = %config.store.data_dir.display(),
+        listen_client_urls = list(&config.listen_client_urls),
+        advertise_client_urls = config.store.advertise_client_urls.join(","),
+        client_shards = config.client_shards,
+        "starting"
+    );
+    for note in &config.warnings {
+        match note {
+            ConfigWarning::NoEffect(place) => {
+                tracing::warn!(
+                    setting = place,
+                    "this setting is accepted but has no effect"
+                );
+            }
+            ConfigWarning::UnknownVariable(variable) => {
+                tracing::warn!(variable, "unrecognized environment variable");
+            }
+            ConfigWarning::ShadowedVariable(variable) => {
+                tracing::info!(
+                    variable,
+                    "this variable is set, but the flag is set, too, and overrides it"
+                );
+            }
+            ConfigWarning::WithoutTls(url) => tracing::warn!(
+                url,
+                "scheme is http or unix although there are certificates: connections to this address are not encrypted, \
+                 and clients need no certificate there"
+            ),
+            ConfigWarning::WeakCipher(suite) => {
+                tracing::warn!(suite, "this cipher suite is not safe, and is not offered");
+            }
+            ConfigWarning::ConfigFileOverrides(path) => tracing::warn!(
+                path = %path.display(),
+                "a config file is given: all other flags and variables are ignored"
+            ),
+        }
+    }
+}
+
+/// What to type next, for somebody who has just started a node by hand.
+fn banner(config: &Config) -> impl FnOnce(SocketAddr) -> String + use<> {
+    let data_dir = config.store.data_dir.display().to_string();
+    let kubectl = config.listen_api_urls.first().map(|url| {
+        let how = if url.is_secure() {
+            format!("--kubeconfig {data_dir}/{KUBECONFIG}")
+        } else {
+            format!("--server {url}")
+        };
+        let page = if url.is_secure() {
+            format!("kubectl {how} proxy            # then open http://127.0.0.1:8001/\n  ")
+        } else {
+            String::new()
+        };
+        format!("kubectl {how} get namespaces\n  {page}")
+    });
+    let kubectl = kubectl.unwrap_or_default();
+    let is_secure = config.listen_client_urls[0].is_secure();
+    let certificates = config.client_tls.as_ref().filter(|_| is_secure);
+    let certificates = certificates.map(certificate_flags).unwrap_or_default();
+    let scheme = if is_secure { "https" } else { "http" };
+    move |address| {
+        let etcdctl = match address.to_string().as_str() {
+            "127.0.0.1:2379" if !is_secure => "etcdctl".to_owned(),
+            other if !is_secure => format!("etcdctl --endpoints={other}"),
+            other => format!("etcdctl --endpoints=https://{other}{certificates}"),
+        };
+        format!(
+            "\nHoldfast {HOLDFAST_VERSION} is ready on {scheme}://{address}, with its data in {data_dir}.\n\n\
+             Try it in another terminal:\n  \
+             {etcdctl} put greeting hello\n  \
+             {etcdctl} get greeting\n  \
+             {etcdctl} watch greeting\n  \
+             {kubectl}curl{certificates} {scheme}://{address}/health\n\n\
+             Ctrl-C ends it; the data stays. Settings: holdfast --help\n\n"
+        )
+    }
+}
+
+/// The flags with which etcdctl, or curl, connects to a node with TLS.
+fn certificate_flags(tls: &Settings) -> String {
+    let own = tls.identity.as_ref().map(|identity| &identity.certificate);
+    let trusted = tls.ca_file.as_ref().or(own);
+    let mut flags =
+        trusted.map_or_else(String::new, |file| format!(" --cacert {}", file.display()));
+    if tls.client_auth == ClientAuthMode::Required {
+        flags.push_str(" --cert CLIENT.crt --key CLIENT.key");
+    }
+    flags
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_banner_shows_the_endpoint_only_if_it_is_not_etcdctls_default() {
+        let text = |address: &str| banner(&Config::default())(address.parse().unwrap());
+        assert!(text("127.0.0.1:2379").contains("\n  etcdctl put greeting hello\n"));
+        assert!(
+            text("127.0.0.1:9")
+                .contains("\n  etcdctl --endpoints=127.0.0.1:9 put greeting hello\n")
+        );
+        assert!(text("127.0.0.1:9").contains("data in default.etcd"));
+    }
+}

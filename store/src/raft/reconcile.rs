@@ -1,0 +1,297 @@
+//! Checks at startup that the state machine and the log are consistent, and repairs the log after a crash during
+//! snapshot installation.
+//!
+//! Apply waits for the WAL sync, so a locally applied state is never ahead of the log. An installed snapshot is ahead
+//! until Raft has purged the log up to it. Installation has three steps:
+//!
+//! 1. If the log has a different entry at the snapshot's last index, it is truncated there.
+//! 2. The new database durably becomes the current one.
+//! 3. The log is purged up to the snapshot's last entry, and continues after it.
+//!
+//! A crash between 2 and 3 leaves a log that ends before the state. Its last entries may even have a later term than
+//! the state's: a leader of term 7 wrote entry 90 only to this member, and the leader of term 8 sent a snapshot that
+//! ends at entry 100 of term 5. Comparing log IDs, openraft would consider the log newer, so the log is reset before
+//! openraft sees it. The dropped entries are either in the snapshot or were never committed, because the snapshot was.
+//! If step 1 did not happen, the same holds for conflicting entries at and after the snapshot's last index, so they are
+//! all dropped.
+//!
+//! The state records the log ID at which it was installed. This distinguishes such a crash from a log that was restored
+//! from an old copy: once a later entry has been applied, the log had been purged up to that ID, so a log that ends
+//! before it has lost data.
+
+use holdfast_state::wal::Wal;
+use holdfast_state::{LogId, StateMachine};
+
+use super::error::StartError;
+use super::log_storage::LogStorage;
+
+/// The action required before Raft starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reconciliation {
+    /// The log and the state are consistent.
+    Consistent,
+    /// The log must be emptied, and continue after this entry.
+    ResetLogAfter(LogId),
+}
+
+/// Compares the state machine's position with the log.
+pub(super) fn check(machine: &StateMachine, log: &Wal) -> Result<Reconciliation, StartError> {
+    let state = StatePosition {
+        applied: machine.applied(),
+        installed: holdfast_state::engine::meta::installed(&*machine.reader().engine())?,
+    };
+    let purged = log.last_purged().map_or(0, |id| id.index);
+    let last = log.last().map_or(0, |id| id.index);
+    compare(state, purged, last, |id| contains(log, id))
+}
+
+/// The position of a state machine in the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StatePosition {
+    /// The last entry applied.
+    pub applied: Option<LogId>,
+    /// The last entry of the most recently installed snapshot, if any.
+    pub installed: Option<LogId>,
+}
+
+/// Compares a state with a log that is purged up to `purged` and ends at `last`. `contains` returns whether the log has
+/// an entry.
+pub fn compare(
+    state: StatePosition,
+    purged: u64,
+    last: u64,
+    contains: impl FnOnce(LogId) -> Result<bool, StartError>,
+) -> Result<Reconciliation, StartError> {
+    let Some(applied) = state.applied else {
+        return match purged {
+            0 => Ok(Reconciliation::Consistent),
+            purged => Err(StartError::BehindLog { applied: 0, purged }),
+        };
+    };
+    if applied.index < purged {
+        return Err(StartError::BehindLog {
+            applied: applied.index,
+            purged,
+        });
+    }
+    let last = last.max(purged);
+    let is_ahead = applied.index > last;
+    if !is_ahead && (applied.index == purged || contains(applied)?) {
+        return Ok(Reconciliation::Consistent);
+    }
+    if state.installed == Some(applied) {
+        return Ok(Reconciliation::ResetLogAfter(applied));
+    }
+    if is_ahead {
+        return Err(StartError::AheadOfLog {
+            applied: applied.index,
+            last,
+        });
+    }
+    Err(StartError::LogMismatch {
+        applied: applied.index,
+    })
+}
+
+fn contains(log: &Wal, id: LogId) -> Result<bool, StartError> {
+    let entries = log.entries(id.index..id.index + 1, usize::MAX)?;
+    Ok(entries.first().is_some_and(|entry| entry.id == id))
+}
+
+impl Reconciliation {
+    /// Durably resets the log if required. The WAL worker must be running.
+    pub(super) async fn execute(self, log: &Wal) -> Result<(), StartError> {
+        let Self::ResetLogAfter(entry) = self else {
+            return Ok(());
+        };
+        tracing::info!(
+            applied_index = entry.index,
+            last_index = log.last().map_or(0, |id| id.index),
+            "the log does not match the last installed snapshot; resetting it to continue after the snapshot"
+        );
+        let storage = LogStorage::new(log.clone(), None);
+        // After a crash between the two steps, the next start repeats both.
+        let truncated = storage.write_and_sync(|log, done| log.truncate_after(None, done));
+        truncated.await?;
+        storage
+            .write_and_sync(|log, done| log.purge(entry, done))
+            .await?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use futures_util::FutureExt as _;
+    use holdfast_state::engine::StateEngine as _;
+    use holdfast_state::engine::memory::MemoryEngine;
+    use holdfast_state::fs::SimFs;
+    use holdfast_state::wal::{WalOptions, Worker};
+    use holdfast_state::{Entry, Options, Payload, Vote};
+
+    use super::*;
+
+    fn entry(term: u64, index: u64) -> Entry {
+        Entry {
+            id: LogId { term, index },
+            payload: Payload::Blank,
+        }
+    }
+
+    const VOTE: Vote = Vote {
+        term: 8,
+        voted_for: Some(2),
+        committed: true,
+    };
+
+    /// Creates a log with the given entries, optionally purged up to one of them.
+    fn log(ids: &[(u64, u64)], purged: Option<(u64, u64)>) -> (SimFs, Wal, Worker) {
+        let disk = SimFs::new(1);
+        let (log, mut worker, _) = open(&disk);
+        log.save_vote(VOTE, Box::new(|done| done.unwrap()));
+        let entries = ids.iter().map(|&(term, index)| entry(term, index));
+        log.append(entries.collect(), Box::new(|done| done.unwrap()));
+        if let Some((term, index)) = purged {
+            log.purge(LogId { term, index }, Box::new(|done| done.unwrap()));
+        }
+        worker.run_once();
+        (disk, log, worker)
+    }
+
+    fn open(disk: &SimFs) -> (Wal, Worker, holdfast_state::wal::Recovered) {
+        Wal::open(Arc::new(disk.clone()), WalOptions::new(1, 1)).unwrap()
+    }
+
+    /// Creates a state machine that installed a snapshot at the first entry, and then applied the others.
+    fn installed_at(ids: &[(u64, u64)]) -> StateMachine {
+        let other = Arc::new(MemoryEngine::new());
+        let mut source = StateMachine::open(other.clone(), Options::default()).unwrap();
+        let (term, index) = ids[0];
+        source.apply(&[entry(term, index)]).unwrap();
+        other.flush().unwrap();
+        let mut machine = applied(&[]);
+        machine.install(&*other).unwrap();
+        for &(term, index) in &ids[1..] {
+            machine.apply(&[entry(term, index)]).unwrap();
+        }
+        machine
+    }
+
+    fn applied(ids: &[(u64, u64)]) -> StateMachine {
+        let mut machine =
+            StateMachine::open(Arc::new(MemoryEngine::new()), Options::default()).unwrap();
+        for &(term, index) in ids {
+            machine.apply(&[entry(term, index)]).unwrap();
+        }
+        machine
+    }
+
+    /// Asserts that the log is reset and is then consistent with the state, even after a crash at any point.
+    fn assert_log_is_reset(machine: &StateMachine, (disk, log, mut worker): (SimFs, Wal, Worker)) {
+        let expected = machine.applied().unwrap();
+        let reconciliation = check(machine, &log).unwrap();
+        assert_eq!(reconciliation, Reconciliation::ResetLogAfter(expected));
+        let mut executing = Box::pin(reconciliation.execute(&log));
+        while (&mut executing).now_or_never().is_none() {
+            worker.run_once();
+            let (crashed, _, _) = open(&disk);
+            let found = check(machine, &crashed).unwrap();
+            assert!(
+                [reconciliation, Reconciliation::Consistent].contains(&found),
+                "{found:?}"
+            );
+        }
+        drop(executing);
+        for log in [log, open(&disk).0] {
+            assert_eq!(check(machine, &log).unwrap(), Reconciliation::Consistent);
+            assert_eq!(
+                (log.last(), log.last_purged()),
+                (Some(expected), Some(expected))
+            );
+            assert_eq!(log.vote(), Some(VOTE));
+            assert!(log.range().is_empty());
+        }
+        let (log, mut worker, _) = open(&disk);
+        log.append(
+            vec![entry(8, expected.index + 1)],
+            Box::new(|done| done.unwrap()),
+        );
+        worker.run_once();
+        assert_eq!(check(machine, &log).unwrap(), Reconciliation::Consistent);
+    }
+
+    #[test]
+    fn a_log_that_ends_before_the_installed_state_is_emptied() {
+        let machine = installed_at(&[(5, 100)]);
+        assert_log_is_reset(&machine, log(&[(1, 1), (1, 2)], None));
+        assert_log_is_reset(&machine, log(&[(1, 1), (1, 2), (1, 3)], Some((1, 2))));
+        assert_log_is_reset(&machine, log(&[], None));
+    }
+
+    #[test]
+    fn a_log_that_ends_in_a_later_term_than_the_installed_state_is_emptied() {
+        let machine = installed_at(&[(5, 100)]);
+        assert_log_is_reset(&machine, log(&[(1, 1), (7, 2)], None));
+    }
+
+    #[test]
+    fn a_log_with_another_entry_at_the_end_of_the_installed_state_is_emptied() {
+        let machine = installed_at(&[(5, 3)]);
+        for term in [4, 7] {
+            assert_log_is_reset(&machine, log(&[(1, 1), (1, 2), (term, 3)], None));
+            let longer = [(1, 1), (1, 2), (term, 3), (term, 4), (term, 5)];
+            assert_log_is_reset(&machine, log(&longer, Some((1, 1))));
+        }
+    }
+
+    #[test]
+    fn a_log_that_contains_the_last_entry_of_the_state_is_kept() {
+        for machine in [installed_at(&[(5, 3)]), applied(&[(1, 1), (1, 2), (5, 3)])] {
+            for (_, log, _worker) in [
+                log(&[(1, 1), (1, 2), (5, 3)], None),
+                log(&[(1, 1), (1, 2), (5, 3), (7, 4)], None),
+                log(&[(1, 1), (1, 2), (5, 3), (7, 4)], Some((5, 3))),
+                log(&[(1, 1), (1, 2), (5, 3)], Some((5, 3))),
+            ] {
+                assert_eq!(check(&machine, &log).unwrap(), Reconciliation::Consistent);
+            }
+        }
+        let (_, fresh, _worker) = log(&[], None);
+        assert_eq!(
+            check(&applied(&[]), &fresh).unwrap(),
+            Reconciliation::Consistent
+        );
+    }
+
+    #[test]
+    fn a_lost_or_stale_log_is_rejected() {
+        let (_, short, _worker) = log(&[(1, 1), (1, 2)], None);
+        for machine in [
+            applied(&[(1, 1), (1, 2), (1, 3)]),
+            // Entries applied after the snapshot must have been in the log.
+            installed_at(&[(5, 100), (5, 101)]),
+        ] {
+            let error = check(&machine, &short).unwrap_err();
+            assert!(
+                matches!(error, StartError::AheadOfLog { last: 2, .. }),
+                "{error}"
+            );
+        }
+        let (_, other, _worker) = log(&[(1, 1), (2, 2), (2, 3)], None);
+        let error = check(&applied(&[(1, 1), (1, 2)]), &other).unwrap_err();
+        assert!(
+            matches!(error, StartError::LogMismatch { applied: 2 }),
+            "{error}"
+        );
+        let (_, purged, _worker) = log(&[(1, 1), (1, 2), (1, 3)], Some((1, 2)));
+        for machine in [applied(&[]), applied(&[(1, 1)]), installed_at(&[(1, 1)])] {
+            let error = check(&machine, &purged).unwrap_err();
+            assert!(
+                matches!(error, StartError::BehindLog { purged: 2, .. }),
+                "{error}"
+            );
+        }
+    }
+}
