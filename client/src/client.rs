@@ -29,7 +29,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// - Requests are distributed round-robin, skipping members that failed recently.
 /// - **Reads are retried** until they succeed or [`Options::request_timeout`] expires.
 /// - **Writes are retried only if the previous attempt is known to have had no effect.** After [`Error::Unknown`], only
-///   the caller can tell whether a retry is safe.
+///   the caller can determine whether a retry is safe.
 /// - Any future may be dropped. A write whose future was dropped may still be applied.
 #[derive(Clone)]
 pub struct Client {

@@ -45,7 +45,7 @@ pub enum Outcome {
     Unknown,
 }
 
-/// An error from the client. [`outcome`](Error::outcome) tells whether the request was applied.
+/// An error from the client. [`outcome`](Error::outcome) reports whether the request was applied.
 ///
 /// ```
 /// use holdfast_client::{Error, Outcome};

@@ -33,7 +33,7 @@
 //! # Guarantees
 //!
 //! - **Writes are never retried** unless the previous attempt is known to have had no effect. If the response is lost,
-//!   you get [`Error::Unknown`]. [`Error::outcome`] tells for any error whether the request was applied.
+//!   you get [`Error::Unknown`]. [`Error::outcome`] reports for any error whether the request was applied.
 //! - **Reads fail over between members** until [`Options::request_timeout`] expires.
 //! - **Watches deliver every event exactly once**, across disconnects, leader changes and restarts. If the history is
 //!   no longer available, they deliver the current state and a [`ResyncReason`].

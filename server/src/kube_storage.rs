@@ -63,7 +63,7 @@ impl Storage for NodeStorage {
                 count: response.count,
                 has_more: response.more,
             }),
-            Ok(Err(rejection)) => Err(from_call_error(rejection.into())),
+            Ok(Err(rejection)) => Err(from_node_error(rejection.into())),
             Err(error) => {
                 self.node
                     .stop_with_error(format!("an object cannot be read: {error}"));
@@ -84,8 +84,8 @@ impl Storage for NodeStorage {
         Box::pin(async {
             // Yield, so that requests that arrived together share one ReadIndex round trip.
             tokio::task::yield_now().await;
-            let call = RequestContext::new(self.request_timeout);
-            self.node.read_barrier(&call).await.map_err(from_call_error)
+            let ctx = RequestContext::new(self.request_timeout);
+            self.node.read_barrier(&ctx).await.map_err(from_node_error)
         })
     }
 
@@ -111,7 +111,7 @@ impl Storage for NodeStorage {
             if request.encoded_len() > self.max_request_bytes {
                 return Err(StorageError::TooLarge);
             }
-            let call = RequestContext {
+            let ctx = RequestContext {
                 author,
                 ..RequestContext::new(self.request_timeout)
             };
@@ -120,9 +120,9 @@ impl Storage for NodeStorage {
             tokio::task::yield_now().await;
             match self
                 .node
-                .propose(&call, command::Op::Txn(request))
+                .propose(&ctx, command::Op::Txn(request))
                 .await
-                .map_err(from_call_error)?
+                .map_err(from_node_error)?
             {
                 CommandResponse::Txn(response) => {
                     let revision = response.header.map_or(0, |header| header.revision);
@@ -151,13 +151,8 @@ impl Storage for NodeStorage {
     fn grant_lease(&self, id: i64, ttl: i64) -> BoxFuture<'_, Result<i64, StorageError>> {
         Box::pin(async move {
             let op = command::Op::LeaseGrant(etcdserverpb::LeaseGrantRequest { ttl, id });
-            let call = RequestContext::new(self.request_timeout);
-            match self
-                .node
-                .propose(&call, op)
-                .await
-                .map_err(from_call_error)?
-            {
+            let ctx = RequestContext::new(self.request_timeout);
+            match self.node.propose(&ctx, op).await.map_err(from_node_error)? {
                 CommandResponse::LeaseGrant(response) => Ok(response.id),
                 _ => Err(StorageError::Unreadable),
             }
@@ -352,7 +347,7 @@ fn to_request_op(op: Op) -> etcdserverpb::RequestOp {
     }
 }
 
-fn from_call_error(error: NodeError) -> StorageError {
+fn from_node_error(error: NodeError) -> StorageError {
     match error {
         NodeError::Rejected(RequestError::Compacted {
             requested,

@@ -44,14 +44,14 @@ impl Baseline {
             text(&environment["servers"][0])
         );
         if old_options != *options {
-            let shown = |options: &str| match options.is_empty() {
+            let describe = |options: &str| match options.is_empty() {
                 true => "none".to_owned(),
                 false => format!("`{options}`"),
             };
             description += &format!(
                 " WARNING: the options were different, so the ratios may compare different loads. Before: {}. Now: {}.",
-                shown(&old_options),
-                shown(options)
+                describe(&old_options),
+                describe(options)
             );
         }
         Ok(Baseline {

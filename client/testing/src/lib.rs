@@ -53,8 +53,8 @@ impl Server {
                 )
             });
             async {
-                let furnished = tokio::time::timeout(TIMEOUT, running.furnished()).await;
-                furnished.expect("timed out waiting for the bootstrap objects");
+                let bootstrapped = tokio::time::timeout(TIMEOUT, running.bootstrapped()).await;
+                bootstrapped.expect("timed out waiting for the bootstrap objects");
                 running
             }
         });
@@ -112,8 +112,8 @@ impl Server {
             revision,
             physical: false,
         });
-        let call = RequestContext::new(TIMEOUT);
-        match block_on_thread(|| node.propose(&call, request)) {
+        let ctx = RequestContext::new(TIMEOUT);
+        match block_on_thread(|| node.propose(&ctx, request)) {
             // The request is rejected if nothing was written since the last compaction.
             Ok(_) | Err(NodeError::Rejected(_)) => {}
             Err(error) => panic!("failed to compact: {error}"),

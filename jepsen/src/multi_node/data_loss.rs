@@ -100,7 +100,7 @@ impl Case {
 struct DataDirCopy {
     disk: SimFs,
     engine: Arc<MemoryEngine>,
-    memory: SimFs,
+    peer_progress_disk: SimFs,
     starts: BTreeSet<u64>,
 }
 
@@ -175,7 +175,7 @@ impl World {
                 DataDir::Lost => DataDirCopy {
                     disk: SimFs::new(1),
                     engine: Arc::default(),
-                    memory: SimFs::new(2),
+                    peer_progress_disk: SimFs::new(2),
                     starts: BTreeSet::new(),
                 },
                 DataDir::FromEarlierStart => earlier,
@@ -217,7 +217,7 @@ impl World {
         DataDirCopy {
             disk: host.disk.fork(1),
             engine: Arc::new(host.engine.duplicate()),
-            memory: host.memory.fork(2),
+            peer_progress_disk: host.peer_progress_disk.fork(2),
             starts: host.starts.clone(),
         }
     }
@@ -226,7 +226,7 @@ impl World {
         let host = &mut self.hosts[host];
         host.disk = copy.disk;
         host.engine = copy.engine;
-        host.memory = copy.memory;
+        host.peer_progress_disk = copy.peer_progress_disk;
         host.starts = copy.starts;
         host.has_stale_data_dir = true;
     }

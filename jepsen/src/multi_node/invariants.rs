@@ -71,8 +71,8 @@ fn hash(payload: &Payload) -> u64 {
 }
 
 /// Checks that the vote and the entry that a member acknowledged survived its restart.
-pub(super) fn check_promise(member: u64, promise: Promise, log: &Wal) -> Result<(), Violation> {
-    let vote = log.vote().unwrap_or_default();
+pub(super) fn check_promise(member: u64, promise: Promise, wal: &Wal) -> Result<(), Violation> {
+    let vote = wal.vote().unwrap_or_default();
     if let Some((term, candidate)) = promise.vote {
         // Once the term has a leader, the member's vote no longer matters.
         let is_kept = vote.committed || vote.voted_for == Some(candidate);
@@ -84,10 +84,10 @@ pub(super) fn check_promise(member: u64, promise: Promise, log: &Wal) -> Result<
     let Some(entry) = promise.entry else {
         return Ok(());
     };
-    if entry.index < log.range().start || vote.term > entry.leader_term {
+    if entry.index < wal.range().start || vote.term > entry.leader_term {
         return Ok(());
     }
-    let held = log.entries(entry.index..entry.index + 1, usize::MAX);
+    let held = wal.entries(entry.index..entry.index + 1, usize::MAX);
     let found = held.ok().and_then(|held| Some(held.first()?.id.term));
     ensure!(
         found >= Some(entry.term),
@@ -101,10 +101,10 @@ impl Invariants {
     pub(super) fn check_member(
         &mut self,
         member: u64,
-        (log, reader): (&Wal, &Reader),
+        (wal, reader): (&Wal, &Reader),
         seen: &mut Observed,
     ) -> Result<(), Violation> {
-        if let Some(vote) = log.vote() {
+        if let Some(vote) = wal.vote() {
             ensure!(
                 vote.term >= seen.term,
                 "member {member:x} went back from term {} to {}",
@@ -121,7 +121,7 @@ impl Invariants {
                 );
             }
         }
-        let committed = log.committed();
+        let committed = wal.committed();
         ensure!(
             committed >= seen.committed,
             "member {member:x} knew {:?} as committed, and later only {committed:?}",
@@ -135,23 +135,23 @@ impl Invariants {
             seen.applied
         );
         seen.applied = applied;
-        self.compare_entries(member, log, applied, seen)
+        self.compare_entries(member, wal, applied, seen)
     }
 
     /// Checks state machine safety: all members apply the same entry at each index.
     fn compare_entries(
         &mut self,
         member: u64,
-        log: &Wal,
+        wal: &Wal,
         applied: u64,
         seen: &mut Observed,
     ) -> Result<(), Violation> {
-        let from = seen.next.max(log.range().start);
+        let from = seen.next.max(wal.range().start);
         if from > applied {
             return Ok(());
         }
         // The log cannot be read after its disk has failed.
-        let Ok(entries) = log.entries(from..applied + 1, usize::MAX) else {
+        let Ok(entries) = wal.entries(from..applied + 1, usize::MAX) else {
             return Ok(());
         };
         let newest = self.leaders.last_key_value().map_or(0, |(term, _)| *term);
@@ -175,16 +175,16 @@ impl Invariants {
     }
 
     /// Checks leader completeness: a leader has all entries committed in earlier terms.
-    pub(super) fn check_leader(&self, member: u64, term: u64, log: &Wal) -> Result<(), Violation> {
+    pub(super) fn check_leader(&self, member: u64, term: u64, wal: &Wal) -> Result<(), Violation> {
         let mut newest_first = self.entries.iter().rev();
         let newest = newest_first.find(|(_, (_, committed))| *committed < term);
         let Some((&index, (applied, _))) = newest else {
             return Ok(());
         };
-        if index < log.range().start {
+        if index < wal.range().start {
             return Ok(());
         }
-        let held = log.entries(index..index + 1, usize::MAX);
+        let held = wal.entries(index..index + 1, usize::MAX);
         let Ok(held) = held else { return Ok(()) };
         let found = held.first().map(|entry| entry.id.term);
         ensure!(

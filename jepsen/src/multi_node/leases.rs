@@ -93,20 +93,13 @@ pub(super) async fn run_client(node: Node, shared: Arc<Shared>, leases: Arc<Leas
     while !*shared.is_over.lock() {
         Simulation::sleep(Duration::from_millis(rng.random_range(10..600))).await;
         let newest = leases.newest();
-        let call = RequestContext::new(Duration::from_millis(1 << rng.random_range(7..13)));
+        let ctx = RequestContext::new(Duration::from_millis(1 << rng.random_range(7..13)));
         let done = if newest.is_empty() || rng.random_ratio(1, 6) {
-            grant(
-                &node,
-                &call,
-                &leases,
-                leases.new_id(),
-                rng.random_range(TTL),
-            )
-            .await
+            grant(&node, &ctx, &leases, leases.new_id(), rng.random_range(TTL)).await
         } else {
             keep_alive(
                 &node,
-                &call,
+                &ctx,
                 &leases,
                 newest[rng.random_range(0..newest.len())],
             )
@@ -120,14 +113,14 @@ pub(super) async fn run_client(node: Node, shared: Arc<Shared>, leases: Arc<Leas
 
 pub(super) async fn grant(
     node: &Node,
-    call: &RequestContext,
+    ctx: &RequestContext,
     leases: &Leases,
     id: i64,
     ttl: i64,
 ) -> Result<(), Violation> {
     let invoked = now();
     let op = Op::LeaseGrant(LeaseGrantRequest { ttl, id });
-    match node.propose(call, op).await {
+    match node.propose(ctx, op).await {
         Ok(CommandResponse::LeaseGrant(_)) => leases.observe_alive(id, invoked, ttl),
         // The lease may exist, but no client will use it.
         _ => Ok(()),
@@ -136,12 +129,12 @@ pub(super) async fn grant(
 
 pub(super) async fn keep_alive(
     node: &Node,
-    call: &RequestContext,
+    ctx: &RequestContext,
     leases: &Leases,
     id: i64,
 ) -> Result<(), Violation> {
     let invoked = now();
-    match node.keep_alive(call, vec![id]).await.as_deref() {
+    match node.keep_alive(ctx, vec![id]).await.as_deref() {
         Ok([KeepAliveResult::Ttl(0)]) => {
             leases.expired.fetch_add(1, Ordering::Relaxed);
             leases.observe_expired(id, now())

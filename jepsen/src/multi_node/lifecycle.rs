@@ -142,10 +142,10 @@ impl World {
             all: host.starts.clone(),
             current: newest,
         };
-        let memory = PeerProgressStore::open(Arc::new(host.memory.clone()));
-        let memory = Arc::new(memory.expect("the file is replaced atomically"));
-        let greeter = Handshaker::new(host.id, starts, memory, &inbound);
-        let greeter = Arc::new(greeter);
+        let peer_progress = PeerProgressStore::open(Arc::new(host.peer_progress_disk.clone()));
+        let peer_progress = Arc::new(peer_progress.expect("the file is replaced atomically"));
+        let handshaker = Handshaker::new(host.id, starts, peer_progress, &inbound);
+        let handshaker = Arc::new(handshaker);
         let quarantined = Arc::clone(&host.quarantined);
         let (log_options, store_options, mut settings) =
             sim_node::random_options(&mut self.rng, host.id, host.boots);
@@ -157,7 +157,7 @@ impl World {
         }
         let parts = sim_node::Parts {
             member: host.id,
-            beginning: host
+            bootstrap_mode: host
                 .initial_members
                 .clone()
                 .map_or(BootstrapMode::Join, BootstrapMode::New),
@@ -167,9 +167,9 @@ impl World {
             store_options,
             max_feature_level: host.max_feature_level,
             settings,
-            transport: self.network.transport(host.id, Arc::clone(&greeter)),
+            transport: self.network.transport(host.id, Arc::clone(&handshaker)),
             inbound: Arc::clone(&inbound),
-            greeter,
+            handshaker,
             on_quarantine: Box::new(move |reason| {
                 *quarantined.lock() = Some(reason.to_owned());
             }),
@@ -285,7 +285,7 @@ impl World {
         self.network
             .down(host.id, kind == CrashKind::PowerLoss, now);
         // Crash the disk first, so that the node's destructors cannot write to it.
-        for disk in [&mut host.disk, &mut host.memory] {
+        for disk in [&mut host.disk, &mut host.peer_progress_disk] {
             let survivor = (kind == CrashKind::Kill).then(|| disk.fork(seed));
             disk.crash();
             if let Some(survivor) = survivor {

@@ -113,7 +113,7 @@ struct Host {
     disk: SimFs,
     engine: Arc<MemoryEngine>,
     /// The storage for its record of peer progress.
-    memory: SimFs,
+    peer_progress_disk: SimFs,
     /// The start IDs recorded in its data directory.
     starts: BTreeSet<u64>,
     /// The reason for its quarantine, if any.
@@ -142,7 +142,7 @@ impl Host {
             initial_members,
             disk: SimFs::new(rng.next_u64()),
             engine: Arc::new(MemoryEngine::new()),
-            memory: SimFs::new(rng.next_u64()),
+            peer_progress_disk: SimFs::new(rng.next_u64()),
             starts: BTreeSet::new(),
             quarantined: Arc::default(),
             has_stale_data_dir: false,
@@ -464,12 +464,12 @@ impl World {
         } in &mut self.hosts
         {
             if let Some(Incarnation {
-                internals: Some((log, reader)),
+                internals: Some((wal, reader)),
                 seen,
                 ..
             }) = incarnation
             {
-                self.invariants.check_member(*id, (log, reader), seen)?;
+                self.invariants.check_member(*id, (wal, reader), seen)?;
             }
         }
         Ok(())
@@ -483,7 +483,7 @@ impl World {
         } in &self.hosts
         {
             let Some(Incarnation {
-                internals: Some((log, reader)),
+                internals: Some((wal, reader)),
                 node: Some(node),
                 ..
             }) = incarnation

@@ -57,13 +57,13 @@ fn repeat(
 impl World {
     fn stall_a_checkpoint(&mut self, leader: usize) -> Result<(), Violation> {
         let (long, short) = (self.leases.new_id(), self.leases.new_id());
-        self.spawn_client(leader, async move |node, call, leases| {
-            leases::grant(&node, &call, &leases, long, 1_000).await
+        self.spawn_client(leader, async move |node, ctx, leases| {
+            leases::grant(&node, &ctx, &leases, long, 1_000).await
         });
         // The first checkpoint is taken after five minutes.
         self.run_for(Duration::from_secs(302))?;
-        self.spawn_client(leader, async move |node, call, leases| {
-            leases::grant(&node, &call, &leases, short, 2).await
+        self.spawn_client(leader, async move |node, ctx, leases| {
+            leases::grant(&node, &ctx, &leases, short, 2).await
         });
         self.run_for(Duration::from_millis(200))?;
         self.hosts[leader].tasks.slow_down(60_000, 0);
@@ -96,12 +96,12 @@ impl World {
     fn overtake_the_leader(&mut self, leader: usize) -> Result<(), Violation> {
         let id = self.leases.new_id();
         self.hosts[leader].tasks.slow_down(0, SLOW_APPLY);
-        self.spawn_client((leader + 1) % 3, async move |node, call, _| {
+        self.spawn_client((leader + 1) % 3, async move |node, ctx, _| {
             let grant = Op::LeaseGrant(LeaseGrantRequest { ttl: 60, id });
             let revoke = Op::LeaseRevoke(LeaseRevokeRequest { id });
             for (op, ttl) in [(grant, 60), (revoke, 0)] {
-                let done = node.propose(&call, op).await;
-                let renewed = node.keep_alive(&call, vec![id]).await;
+                let done = node.propose(&ctx, op).await;
+                let renewed = node.keep_alive(&ctx, vec![id]).await;
                 if !matches!(renewed.as_deref(), Ok([KeepAliveResult::Ttl(granted)]) if *granted == ttl) {
                     return violation(format!("after {done:?}, lease {id} got {renewed:?}"));
                 }
@@ -115,13 +115,13 @@ impl World {
 
     fn pause_the_leader(&mut self, leader: usize) -> Result<(), Violation> {
         let lease = self.leases.new_id();
-        self.spawn_client(leader, async move |node, call, leases| {
-            leases::grant(&node, &call, &leases, lease, 1).await
+        self.spawn_client(leader, async move |node, ctx, leases| {
+            leases::grant(&node, &ctx, &leases, lease, 1).await
         });
         self.run_for(Duration::from_millis(500))?;
         let keep_alive =
-            async move |node: Node, call: RequestContext, leases: Arc<leases::Leases>| {
-                leases::keep_alive(&node, &call, &leases, lease).await
+            async move |node: Node, ctx: RequestContext, leases: Arc<leases::Leases>| {
+                leases::keep_alive(&node, &ctx, &leases, lease).await
             };
         self.inject(Fault::Pause {
             host: leader,
@@ -156,8 +156,8 @@ impl World {
         else {
             return;
         };
-        let call = RequestContext::new(Duration::from_secs(1));
-        let future = request(node.clone(), call, Arc::clone(&self.leases));
+        let ctx = RequestContext::new(Duration::from_secs(1));
+        let future = request(node.clone(), ctx, Arc::clone(&self.leases));
         let shared = Arc::clone(&self.shared);
         drop(self.simulation.spawn_in(*group, async move {
             if let Err(violation) = future.await {

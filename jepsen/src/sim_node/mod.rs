@@ -90,7 +90,7 @@ pub(crate) struct Settings {
 /// The components of a node.
 pub(crate) struct Parts {
     pub(crate) member: u64,
-    pub(crate) beginning: BootstrapMode,
+    pub(crate) bootstrap_mode: BootstrapMode,
     pub(crate) disk: Arc<dyn WalFs>,
     pub(crate) engine: Arc<MemoryEngine>,
     pub(crate) log_options: WalOptions,
@@ -100,7 +100,7 @@ pub(crate) struct Parts {
     pub(crate) settings: Settings,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) inbound: Arc<Inbound>,
-    pub(crate) greeter: Arc<Handshaker>,
+    pub(crate) handshaker: Arc<Handshaker>,
     pub(crate) on_quarantine: Box<dyn Fn(&str) + Send + Sync>,
     pub(crate) clock: VirtualClock,
     pub(crate) exec: SimExec,
@@ -133,7 +133,7 @@ pub(crate) fn random_options(
 /// Starts a node as the binary does, in a simulated environment.
 pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, BootError> {
     let engine: Arc<dyn StateEngine> = parts.engine;
-    let (log, log_worker, recovered) =
+    let (wal, wal_worker, recovered) =
         Wal::open(parts.disk, parts.log_options).map_err(BootError::Wal)?;
     let machine = StateMachine::open_with(engine, parts.store_options, parts.max_feature_level)
         .map_err(BootError::Store)?;
@@ -141,7 +141,7 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         let mut boot = boot.lock();
         boot.flushed = machine.applied().map_or(0, |id| id.index);
         boot.recovered = Some(recovered);
-        boot.internals = Some((log.clone(), machine.reader()));
+        boot.internals = Some((wal.clone(), machine.reader()));
     }
     let clock = Arc::new(parts.clock);
     let exec = Arc::new(parts.exec);
@@ -167,10 +167,10 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         cluster_id: CLUSTER,
         member_id: parts.member,
         boot_count: parts.settings.boot,
-        bootstrap_mode: parts.beginning,
+        bootstrap_mode: parts.bootstrap_mode,
         transport: parts.transport,
         inbound: parts.inbound,
-        handshaker: parts.greeter,
+        handshaker: parts.handshaker,
         on_quarantine: parts.on_quarantine,
         on_members: Box::new(|_| {}),
         election_timeout: ELECTION_TIMEOUT,
@@ -185,8 +185,8 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         auto_compaction: None,
         corruption_check_interval: Some(Duration::from_secs(2)),
         machine,
-        log,
-        log_worker,
+        wal,
+        wal_worker,
         hub,
         term,
         databases: Arc::default(),

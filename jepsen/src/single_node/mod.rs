@@ -176,7 +176,7 @@ struct Armed {
 
 /// Checks that the size of the log stays bounded during an incarnation.
 struct LogSizeCheck {
-    log: Wal,
+    wal: Wal,
     /// The size in bytes that the log may always have.
     limit: u64,
     /// When the log first exceeded the limit.
@@ -185,9 +185,9 @@ struct LogSizeCheck {
 }
 
 impl LogSizeCheck {
-    fn new(log: Wal, settings: Settings) -> Self {
+    fn new(wal: Wal, settings: Settings) -> Self {
         Self {
-            log,
+            wal,
             // The node does not purge below twice the retained size, and some entries are not applied yet.
             limit: settings.flush_log_bytes + 2 * settings.keep_log_bytes + MAX_UNAPPLIED_BYTES,
             since: None,
@@ -196,8 +196,8 @@ impl LogSizeCheck {
     }
 
     fn check(&mut self, now: SimInstant) -> Result<(), Violation> {
-        let before_first = self.log.range().start.saturating_sub(1);
-        let bytes = self.log.bytes_since(before_first);
+        let before_first = self.wal.range().start.saturating_sub(1);
+        let bytes = self.wal.bytes_since(before_first);
         if bytes <= self.limit {
             self.purges += u64::from(self.since.take().is_some());
             return Ok(());
@@ -278,7 +278,7 @@ impl World {
                         .lock()
                         .internals
                         .take()
-                        .map(|(log, _)| LogSizeCheck::new(log, settings));
+                        .map(|(wal, _)| LogSizeCheck::new(wal, settings));
                     node = Some(booted);
                     armed = armed.or_else(|| Some(self.arm(fault)));
                 }
@@ -374,12 +374,17 @@ impl World {
         }
         let inbound: Arc<Inbound> = Arc::default();
         // A single node performs no handshakes.
-        let memory = PeerProgressStore::open(Arc::new(SimFs::new(0)))
+        let peer_progress = PeerProgressStore::open(Arc::new(SimFs::new(0)))
             .expect("opening an empty directory succeeds");
-        let greeter = Handshaker::new(MEMBER, BootIds::default(), Arc::new(memory), &inbound);
+        let handshaker = Handshaker::new(
+            MEMBER,
+            BootIds::default(),
+            Arc::new(peer_progress),
+            &inbound,
+        );
         let parts = sim_node::Parts {
             member: MEMBER,
-            beginning: holdfast_store::internal::raft::BootstrapMode::New([MEMBER].into()),
+            bootstrap_mode: holdfast_store::internal::raft::BootstrapMode::New([MEMBER].into()),
             disk: environment::disk(self.disk.clone(), self.mutant, &self.syncs),
             engine: Arc::clone(&self.engine),
             log_options,
@@ -388,7 +393,7 @@ impl World {
             settings,
             transport: Arc::new(holdfast_store::internal::transport::SingleNodeTransport),
             inbound,
-            greeter: Arc::new(greeter),
+            handshaker: Arc::new(handshaker),
             on_quarantine: Box::new(|_| {}),
             clock: VirtualClock::default(),
             exec,

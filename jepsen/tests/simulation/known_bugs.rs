@@ -159,15 +159,15 @@ fn compact_crash_revision() {
             let revision = store.revision();
             store.compact(revision);
             store.engine.flush().unwrap();
-            let mut sweep = GarbageCollector::new(store.machine.reader());
-            sweep.raise_horizon().unwrap();
+            let mut gc = GarbageCollector::new(store.machine.reader());
+            gc.raise_horizon().unwrap();
             for _ in 0..steps {
-                sweep.step(1).unwrap();
+                gc.step(1).unwrap();
             }
             if is_flushed {
                 store.engine.flush().unwrap();
             }
-            drop(sweep);
+            drop(gc);
             store.engine.crash();
             let machine = open(&store.engine);
             assert_eq!(machine.reader().view().revision, revision, "{steps} steps");
@@ -256,9 +256,9 @@ fn txn_compacted_deterministic() {
             store.compact(4);
             if nth == 1 {
                 store.engine.flush().unwrap();
-                let mut sweep = GarbageCollector::new(store.machine.reader());
-                sweep.raise_horizon().unwrap();
-                while !sweep.step(1).unwrap().is_done {}
+                let mut gc = GarbageCollector::new(store.machine.reader());
+                gc.raise_horizon().unwrap();
+                while !gc.step(1).unwrap().is_done {}
             }
             let response = store.apply(read_and_write(revision));
             responses.push((format!("{:?}", response.result), store.revision()));
@@ -302,9 +302,9 @@ fn storage_panic_scan() {
             let revision = store.revision();
             store.compact(revision);
             store.engine.flush().unwrap();
-            let mut sweep = GarbageCollector::new(store.machine.reader());
-            sweep.raise_horizon().unwrap();
-            while !sweep.step(10).unwrap().is_done {}
+            let mut gc = GarbageCollector::new(store.machine.reader());
+            gc.raise_horizon().unwrap();
+            while !gc.step(10).unwrap().is_done {}
             store.engine.compact(&mut |_| true);
         }
     });

@@ -12,7 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_machinery::auth::MASTERS_GROUP;
 use holdfast_net::jwt;
-use holdfast_net::tls::{ClientAuthMode, Identity, Settings, write_private_file as write};
+use holdfast_net::tls::{ClientAuthMode, Identity, Settings, write_private_file};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, SanType,
@@ -135,7 +135,7 @@ impl Pki {
     fn key(&self, name: &str) -> io::Result<KeyPair> {
         if !self.exists(name) {
             let key = KeyPair::generate().map_err(io::Error::other)?;
-            write(&path(&self.directory, name), &key.serialize_pem())?;
+            write_private_file(&path(&self.directory, name), &key.serialize_pem())?;
             return Ok(key);
         }
         let pem = self.read(name)?;
@@ -163,7 +163,7 @@ impl Pki {
         let certificate = params
             .self_signed(&self.key("ca.key")?)
             .map_err(io::Error::other)?;
-        write(&path(&self.directory, "ca.crt"), &certificate.pem())
+        write_private_file(&path(&self.directory, "ca.crt"), &certificate.pem())
     }
 
     /// Issues a certificate, unless it exists. Only issuing needs the CA key, so that key may be kept elsewhere.
@@ -191,7 +191,7 @@ impl Pki {
         let signed = params
             .signed_by(&self.key(&key)?, &issuer)
             .map_err(io::Error::other)?;
-        write(&path(&self.directory, &certificate), &signed.pem())
+        write_private_file(&path(&self.directory, &certificate), &signed.pem())
     }
 
     /// Returns the TLS settings of the listener. Client certificates are optional.
@@ -231,7 +231,7 @@ impl Pki {
 
     /// Writes the kubeconfig to a file.
     pub fn write_kubeconfig(&self, to: &Path, server: SocketAddr) -> io::Result<()> {
-        write(to, &self.kubeconfig(server)?)
+        write_private_file(to, &self.kubeconfig(server)?)
     }
 }
 

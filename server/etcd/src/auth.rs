@@ -33,7 +33,7 @@ async fn change(service: &Service, context: &Context, change: Change) -> Result<
     let op = Op::AuthChange(AuthChange {
         change: Some(change),
     });
-    let CommandResponse::Auth(mut header) = service.node.propose(&context.call, op).await? else {
+    let CommandResponse::Auth(mut header) = service.node.propose(&context.ctx, op).await? else {
         return Err(unexpected_response());
     };
     fill_header(service, &mut header);
@@ -139,7 +139,7 @@ pub(crate) async fn authenticate(
     let name = request.name.into_boxed_str();
     let password = truncate_password(request.password);
     loop {
-        let view = node.read(&context.call, Access::Public, false).await?;
+        let view = node.read(&context.ctx, Access::Public, false).await?;
         if !view.auth.is_enabled() {
             return Err(AuthError::NotEnabled.into());
         }
@@ -175,11 +175,11 @@ pub(crate) async fn authenticate(
         let (token, hash) = new_token().ok_or(status::RNG_FAILURE)?;
         // Use a fresh timeout: waiting for password verification may have used up the request's.
         let timeout = service.member.config.request_timeout;
-        let call = RequestContext::for_caller(Caller::authenticated(&name, revision), timeout);
+        let ctx = RequestContext::for_caller(Caller::authenticated(&name, revision), timeout);
         let login = Op::Authenticate(holdfast_proto::command::Authenticate {
             token_hash: hash.into(),
         });
-        match node.propose(&call, login).await {
+        match node.propose(&ctx, login).await {
             Ok(CommandResponse::Auth(mut header)) => {
                 fill_header(service, &mut header);
                 return Ok(Reply::unary(&AuthenticateResponse { header, token }));
@@ -199,7 +199,7 @@ pub(crate) async fn status(
     _: AuthStatusRequest,
 ) -> Result<Reply, Status> {
     let node = &service.node;
-    let view = node.read(&context.call, Access::Public, false).await?;
+    let view = node.read(&context.ctx, Access::Public, false).await?;
     Ok(Reply::unary(&AuthStatusResponse {
         header: Some(node.header(view.revision)),
         enabled: view.auth.is_enabled(),
@@ -215,7 +215,7 @@ pub(crate) async fn user_get(
 ) -> Result<Reply, Status> {
     let node = &service.node;
     let access = Access::User(&request.name);
-    let view = node.read(&context.call, access, false).await?;
+    let view = node.read(&context.ctx, access, false).await?;
     let user = view
         .auth
         .user(&request.name)
@@ -233,7 +233,7 @@ pub(crate) async fn user_list(
     _: AuthUserListRequest,
 ) -> Result<Reply, Status> {
     let node = &service.node;
-    let view = node.read(&context.call, Access::Root, false).await?;
+    let view = node.read(&context.ctx, Access::Root, false).await?;
     Ok(Reply::unary(&AuthUserListResponse {
         header: Some(node.header(view.revision)),
         users: view.auth.users(),
@@ -248,7 +248,7 @@ pub(crate) async fn role_get(
 ) -> Result<Reply, Status> {
     let node = &service.node;
     let access = Access::Role(&request.role);
-    let view = node.read(&context.call, access, false).await?;
+    let view = node.read(&context.ctx, access, false).await?;
     let permissions = view.auth.permissions(&request.role);
     Ok(Reply::unary(&AuthRoleGetResponse {
         header: Some(node.header(view.revision)),
@@ -263,7 +263,7 @@ pub(crate) async fn role_list(
     _: AuthRoleListRequest,
 ) -> Result<Reply, Status> {
     let node = &service.node;
-    let view = node.read(&context.call, Access::Root, false).await?;
+    let view = node.read(&context.ctx, Access::Root, false).await?;
     Ok(Reply::unary(&AuthRoleListResponse {
         header: Some(node.header(view.revision)),
         roles: view.auth.roles(),

@@ -17,7 +17,7 @@ pub(crate) async fn member_list(
     request: MemberListRequest,
 ) -> Result<Reply, Status> {
     if request.linearizable {
-        service.node.read_barrier(&context.call).await?;
+        service.node.read_barrier(&context.ctx).await?;
     }
     let response = MemberListResponse {
         header: Some(service.node.header(0)),
@@ -34,7 +34,7 @@ pub(crate) async fn member_add(
 ) -> Result<Reply, Status> {
     let (member, members) = membership::add(
         &service.member,
-        &context.call,
+        &context.ctx,
         &request.peer_urls,
         request.is_learner,
     )
@@ -54,7 +54,7 @@ pub(crate) async fn member_remove(
     request: MemberRemoveRequest,
 ) -> Result<Reply, Status> {
     let response = MemberRemoveResponse {
-        members: membership::remove(&service.member, &context.call, request.id).await?,
+        members: membership::remove(&service.member, &context.ctx, request.id).await?,
         header: Some(service.node.header(0)),
     };
     Ok(Reply::unary(&response))
@@ -69,7 +69,7 @@ pub(crate) async fn member_update(
     let response = MemberUpdateResponse {
         members: membership::update(
             &service.member,
-            &context.call,
+            &context.ctx,
             request.id,
             &request.peer_urls,
         )
@@ -86,7 +86,7 @@ pub(crate) async fn member_promote(
     request: MemberPromoteRequest,
 ) -> Result<Reply, Status> {
     let response = MemberPromoteResponse {
-        members: membership::promote(&service.member, &context.call, request.id).await?,
+        members: membership::promote(&service.member, &context.ctx, request.id).await?,
         header: Some(service.node.header(0)),
     };
     Ok(Reply::unary(&response))

@@ -50,7 +50,7 @@ impl LocalClient {
     pub(crate) fn new(service: &Service, context: &Context) -> Self {
         Self {
             node: service.node.clone(),
-            caller: context.call.caller.clone(),
+            caller: context.ctx.caller.clone(),
             timeout: service.member.config.request_timeout,
             deadline: context
                 .client_remaining()
@@ -72,7 +72,7 @@ impl LocalClient {
         }
     }
 
-    fn call(&self) -> RequestContext {
+    fn request_context(&self) -> RequestContext {
         let remaining = self
             .deadline
             .map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -83,7 +83,7 @@ impl LocalClient {
     /// Performs a linearizable range read.
     pub(crate) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
         let access = Access::Read(&request.key, &request.range_end);
-        let view = self.node.read(&self.call(), access, false).await;
+        let view = self.node.read(&self.request_context(), access, false).await;
         let view = view.map_err(call_error)?;
         let mut revision = view.revision;
         let inline = self
@@ -125,7 +125,10 @@ impl LocalClient {
     /// Executes a transaction and fills in its response header.
     pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
         self.guard.check_txn(&request)?;
-        let response = self.node.propose(&self.call(), Op::Txn(request)).await;
+        let response = self
+            .node
+            .propose(&self.request_context(), Op::Txn(request))
+            .await;
         match response.map_err(call_error)? {
             CommandResponse::Txn(mut response) => {
                 let revision = response.header.map_or(0, |header| header.revision);
@@ -145,7 +148,7 @@ impl LocalClient {
             ttl: DEFAULT_SESSION_TTL,
             id: 0,
         };
-        let granted = grant_lease(service, &self.call(), request).await;
+        let granted = grant_lease(service, &self.request_context(), request).await;
         granted
             .map(|granted| granted.id)
             .map_err(|status| status::as_unknown(&status))

@@ -207,7 +207,7 @@ pub(crate) async fn observe(
     let end = end_of_prefix(&prefix);
     context.guard.check_read(&prefix, &end)?;
     let access = Access::Read(&prefix, &end);
-    if service.node.authorize(&context.call, access).await.is_err() {
+    if service.node.authorize(&context.ctx, access).await.is_err() {
         return Ok(Reply::streaming(method, stream::empty()));
     }
     // The task exits when the call ends and drops the receiver.

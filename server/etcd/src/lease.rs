@@ -49,7 +49,7 @@ pub(crate) async fn grant(
     request: LeaseGrantRequest,
 ) -> Result<Reply, Status> {
     context.guard.check_lease(request.id)?;
-    let mut response = grant_lease(service, &context.call, request).await?;
+    let mut response = grant_lease(service, &context.ctx, request).await?;
     fill_header(service, &mut response.header);
     Ok(Reply::unary(&response))
 }
@@ -62,8 +62,7 @@ pub(crate) async fn revoke(
 ) -> Result<Reply, Status> {
     context.guard.check_lease(request.id)?;
     let op = Op::LeaseRevoke(request);
-    let CommandResponse::LeaseRevoke(mut response) =
-        service.node.propose(&context.call, op).await?
+    let CommandResponse::LeaseRevoke(mut response) = service.node.propose(&context.ctx, op).await?
     else {
         return Err(unexpected_response());
     };
@@ -79,7 +78,7 @@ pub(crate) async fn time_to_live(
 ) -> Result<Reply, Status> {
     let node = &service.node;
     let id = request.id;
-    node.authorize(&context.call, Access::Authenticated).await?;
+    node.authorize(&context.ctx, Access::Authenticated).await?;
     let lifetime = loop {
         match node.lease_time_to_live(id).await {
             Err(NodeError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => {
@@ -98,7 +97,7 @@ pub(crate) async fn time_to_live(
         response.granted_ttl = lifetime.granted_ttl;
         if request.keys {
             // This member must catch up with what the leader had applied when it responded.
-            node.read_barrier(&context.call).await?;
+            node.read_barrier(&context.ctx).await?;
             response.keys = attached_keys(service, context, id).await?;
         }
     }
@@ -113,13 +112,13 @@ async fn attached_keys(
     id: i64,
 ) -> Result<Vec<Bytes>, Status> {
     let node = &service.node;
-    node.authorize(&context.call, Access::LeaseKeys(id)).await?;
+    node.authorize(&context.ctx, Access::LeaseKeys(id)).await?;
     let keys = node.reader().leases().keys(id).unwrap_or_default();
     // A key may have been attached since the check above.
     let auth = &node.reader().view().auth;
     for key in &keys {
         context.guard.check_read(key, &[])?;
-        node.authorize_local(&context.call.caller, Access::Read(key, &[]), auth)?;
+        node.authorize_local(&context.ctx.caller, Access::Read(key, &[]), auth)?;
     }
     Ok(keys)
 }
@@ -131,7 +130,7 @@ pub(crate) async fn leases(
     _: LeaseLeasesRequest,
 ) -> Result<Reply, Status> {
     let node = &service.node;
-    node.authorize(&context.call, Access::ListLeases).await?;
+    node.authorize(&context.ctx, Access::ListLeases).await?;
     let leases = node.leases().into_iter().map(|id| LeaseStatus { id });
     let response = LeaseLeasesResponse {
         leases: leases.collect(),
@@ -143,14 +142,14 @@ pub(crate) async fn leases(
 /// Grants a lease, generating an ID if the request has none.
 pub(crate) async fn grant_lease(
     service: &Service,
-    call: &RequestContext,
+    ctx: &RequestContext,
     mut request: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
     if request.ttl > MAX_TTL {
         return Err(status::LEASE_TTL_TOO_LARGE);
     }
     request.ttl = request.ttl.max(service.member.config.min_lease_ttl());
-    Ok(service.node.grant_lease(call, request).await?)
+    Ok(service.node.grant_lease(ctx, request).await?)
 }
 
 /// Handles `LeaseKeepAlive`.
@@ -237,8 +236,8 @@ where
                     };
                 }
                 let requests = std::mem::take(&mut this.requests);
-                let call = RequestContext::for_caller(this.caller.clone(), this.timeout);
-                this.batch = Some(Box::pin(renew_batch(this.node.clone(), call, requests)));
+                let ctx = RequestContext::for_caller(this.caller.clone(), this.timeout);
+                this.batch = Some(Box::pin(renew_batch(this.node.clone(), ctx, requests)));
             }
             if let Some(batch) = &mut this.batch {
                 let responses = ready!(batch.as_mut().poll(context));
@@ -263,12 +262,11 @@ where
 /// Renews a batch of leases. Pending renewals are retried for at most [`MAX_BATCH_DELAY`].
 async fn renew_batch(
     node: Node,
-    call: RequestContext,
+    ctx: RequestContext,
     requests: Vec<PendingKeepAlive>,
 ) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status> {
     for request in &requests {
-        node.authorize(&call, Access::LeaseRenew(request.id))
-            .await?;
+        node.authorize(&ctx, Access::LeaseRenew(request.id)).await?;
     }
     let retry_deadline = Instant::now() + MAX_BATCH_DELAY;
     // Read the revision before the renewal, so that the lease is known to be alive at that revision.
@@ -277,7 +275,7 @@ async fn renew_batch(
     let mut unresolved: Vec<usize> = (0..requests.len()).collect();
     loop {
         let ids = unresolved.iter().map(|&index| requests[index].id).collect();
-        for (&index, renewed) in unresolved.iter().zip(node.keep_alive(&call, ids).await?) {
+        for (&index, renewed) in unresolved.iter().zip(node.keep_alive(&ctx, ids).await?) {
             if let KeepAliveResult::Ttl(ttl) = renewed {
                 ttls[index] = Some(ttl);
             }

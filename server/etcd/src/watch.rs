@@ -310,9 +310,9 @@ fn response(
             response.canceled = true;
             response.compact_revision = revision;
         }
-        NoticeKind::Forbidden(denial) => {
+        NoticeKind::Forbidden(auth_error) => {
             response.canceled = true;
-            response.cancel_reason = status::watch_denied_reason(denial).to_owned();
+            response.cancel_reason = status::watch_denied_reason(auth_error).to_owned();
         }
         NoticeKind::Progress => {}
     }

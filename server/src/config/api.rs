@@ -36,7 +36,7 @@ fn require(condition: bool, message: &str) -> Result<(), ConfigError> {
         .ok_or_else(|| ConfigError::Invalid(message.to_owned()))
 }
 
-pub(super) fn access(values: &Values) -> Result<AuthOptions, ConfigError> {
+pub(super) fn api_auth(values: &Values) -> Result<AuthOptions, ConfigError> {
     let path = |flag| optional_path(values.string(flag));
     let issuers = values.list("service-account-issuer");
     require(
@@ -210,7 +210,7 @@ fn oidc(
     serde_json::from_value(settings).map_err(|error| ConfigError::Invalid(error.to_string()))
 }
 
-pub(super) fn services(values: &Values) -> Result<ServiceCidr, ConfigError> {
+pub(super) fn service_cidr(values: &Values) -> Result<ServiceCidr, ConfigError> {
     let text = values.string("service-cluster-ip-range");
     let network = text.split_once('/').and_then(|(address, bits)| {
         ServiceCidr::new(address.parse::<Ipv4Addr>().ok()?, bits.parse().ok()?)

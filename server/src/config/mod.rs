@@ -49,9 +49,9 @@ pub struct Config {
     /// The certificate directory of the Kubernetes API.
     pub api_cert_dir: PathBuf,
     /// Authentication, authorization, admission and audit settings of the Kubernetes API.
-    pub access: holdfast_apiserver::options::AuthOptions,
+    pub api_auth: holdfast_apiserver::options::AuthOptions,
     /// The range of Service cluster IPs.
-    pub services: holdfast_apiserver::options::ServiceCidr,
+    pub service_cidr: holdfast_apiserver::options::ServiceCidr,
     /// Whether the etcd API rejects writes and anonymous reads of the Kubernetes API's keys.
     pub guards_registry: bool,
     /// TLS settings for the client listeners, and for status requests to other members.
@@ -352,8 +352,8 @@ impl Config {
         Ok(Self {
             client_tls,
             api_cert_dir,
-            access: api::access(values)?,
-            services: api::services(values)?,
+            api_auth: api::api_auth(values)?,
+            service_cidr: api::service_cidr(values)?,
             guards_registry: values.boolean("guard-registry"),
             listen_client_urls,
             listen_client_http_urls,

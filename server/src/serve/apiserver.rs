@@ -47,7 +47,7 @@ pub(super) fn build(
         max_request_bytes: config.store.max_request_bytes,
         port,
         slow_request_threshold: config.slow_request,
-        service_cidr: config.services,
+        service_cidr: config.service_cidr,
         client_ca,
         request_header_ca,
     };

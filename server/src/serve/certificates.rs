@@ -1,4 +1,4 @@
-//! The certificates that a node uses: for clients, for members and for the resource API. Warns before they expire.
+//! Loads the client, peer and Kubernetes API certificates of a node, and warns before they expire.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_apiserver::pki::{KUBECONFIG, Pki};
 use holdfast_net::dialer::Dialer;
 use holdfast_net::listener::Socket;
-use holdfast_net::tls::{AllowedNames, Settings, Tls, certificates_pem as public_parts};
+use holdfast_net::tls::{AllowedNames, Settings, Tls, certificates_pem};
 use holdfast_store::internal::bootstrap::StartError as MemberError;
 use holdfast_store::internal::metrics::Metrics;
 
@@ -16,10 +16,10 @@ use crate::config::Config;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// From so many days before its end on, a certificate is worth a warning.
-const WARNING_DAYS: i64 = 30;
+/// How many days before a certificate expires the warnings start.
+const EXPIRY_WARNING_DAYS: i64 = 30;
 
-/// Reads the certificates that the settings name, if they name any.
+/// Loads the configured certificates, if any.
 pub(super) fn open(settings: Option<Settings>) -> Result<Option<Arc<Tls>>, MemberError> {
     settings
         .map(Tls::open)
@@ -27,21 +27,21 @@ pub(super) fn open(settings: Option<Settings>) -> Result<Option<Arc<Tls>>, Membe
         .map_err(MemberError::Tls)
 }
 
-/// Connects to the client ports of other members. Only the resource API does that.
-pub(super) fn to_client_ports(config: &Config) -> Result<Dialer, StartError> {
+/// Returns a dialer for the client ports of other members. Only the Kubernetes API uses it.
+pub(super) fn client_port_dialer(config: &Config) -> Result<Dialer, StartError> {
     let settings = config.client_tls.clone();
     let settings = settings.filter(|_| !config.listen_api_urls.is_empty());
     let settings = settings.map(|settings| Settings {
-        // These rules are for clients.
+        // The allowed names apply only to incoming connections.
         allowed: AllowedNames::All,
         ..settings
     });
     Ok(Dialer::new(open(settings)?))
 }
 
-/// The certificates of the resource API, if it is served with TLS. Missing ones are made. Also returns, as PEM, the authorities
-/// of its clients and those of its proxy.
-pub(super) fn of_api(
+/// Loads the certificates of the Kubernetes API if it is served with TLS, and generates missing ones. Also returns the
+/// client CAs and the request header CAs, as PEM.
+pub(super) fn load_for_api(
     config: &Config,
     sockets: &[Socket],
 ) -> Result<(Option<Arc<Tls>>, [String; 2]), StartError> {
@@ -53,66 +53,66 @@ pub(super) fn of_api(
     let Some(first) = secure.first() else {
         return Ok(Default::default());
     };
-    let folder = &config.api_cert_dir;
+    let dir = &config.api_cert_dir;
     let addresses: Vec<_> = secure
         .iter()
         .map(|address| address.ip())
-        .chain([config.services.first().into()])
+        .chain([config.service_cidr.first().into()])
         .collect();
-    let opened = Pki::open(folder, &addresses).and_then(|pki| {
+    let opened = Pki::open(dir, &addresses).and_then(|pki| {
         pki.write_kubeconfig(&config.store.data_dir.join(KUBECONFIG), *first)?;
-        let more = config.access.client_ca_file.clone();
+        let client_ca_file = config.api_auth.client_ca_file.clone();
         let proxy = config
-            .access
+            .api_auth
             .request_header
             .as_ref()
             .map(|proxy| proxy.client_ca_file.clone());
         let settings = Settings {
-            extra_ca_file: more.clone(),
+            extra_ca_file: client_ca_file.clone(),
             proxy_ca_file: proxy.clone(),
             ..pki.settings()
         };
         let tls = Tls::open(settings)?;
-        let own = Some(folder.join("ca.crt"));
+        let generated_ca = Some(dir.join("ca.crt"));
         Ok((
             Some(tls),
             [
-                public_parts(own.iter().chain(&more))?,
-                public_parts(&proxy)?,
+                certificates_pem(generated_ca.iter().chain(&client_ca_file))?,
+                certificates_pem(&proxy)?,
             ],
         ))
     });
     opened.map_err(|source| StartError::Certificates {
-        folder: folder.display().to_string(),
+        dir: dir.display().to_string(),
         source,
     })
 }
 
-/// Says who can get at the objects without the resource API.
-pub(super) fn log_protection(config: &Config) {
+/// Logs whether objects can be accessed without going through the Kubernetes API.
+pub(super) fn log_registry_guard(config: &Config) {
     if config.guards_registry {
         tracing::info!(
             "on etcd's client port, reading /registry/ needs a user or a client certificate; see docs/security.md"
         );
     } else {
         tracing::warn!(
-            "--guard-registry=false: etcd's clients can read and write every object, whatever RBAC says"
+            "--guard-registry=false: etcd clients can read and write every object, bypassing RBAC"
         );
     }
     if let Some(url) = config.unauthenticated_peer_url() {
         tracing::warn!(
             %url,
-            "the peer port asks for no certificate: whoever reaches it can act as a member, whatever RBAC says"
+            "the peer port does not require client certificates: any client that reaches it can act as a member, bypassing RBAC"
         );
     }
 }
 
-/// Warns once a day of certificates that expire soon.
-pub(super) async fn watch(in_use: Vec<Arc<Tls>>) {
+/// Warns once a day about certificates that expire soon.
+pub(super) async fn monitor_expiry(certificates: Vec<Arc<Tls>>) {
     loop {
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs().cast_signed();
-        for (file, expires) in in_use.iter().flat_map(|tls| tls.expiries()) {
+        for (file, expires) in certificates.iter().flat_map(|tls| tls.expiries()) {
             warn(&file, expires - now);
         }
         tokio::time::sleep(DAY).await;
@@ -124,12 +124,12 @@ fn warn(file: &Path, seconds: i64) {
     let days = seconds.div_euclid(DAY.as_secs().cast_signed());
     if days < 0 {
         tracing::warn!(%file, "a certificate has expired; replace the file, no restart is needed");
-    } else if days < WARNING_DAYS {
+    } else if days < EXPIRY_WARNING_DAYS {
         tracing::warn!(%file, days, "a certificate expires soon; replace the file, no restart is needed");
     }
 }
 
-/// Makes each scrape report when the certificates expire.
+/// Exports the expiry times of the certificates, refreshed on each scrape.
 pub(super) fn export_expiry(metrics: &Metrics, certificates: Vec<Arc<Tls>>) {
     metrics.refresh_with(move |metrics| {
         metrics.certificates.reset();

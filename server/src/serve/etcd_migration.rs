@@ -1,15 +1,16 @@
-//! What to tell somebody who starts Holdfast on the data folder of an etcd.
+//! Migration instructions for a user who starts Holdfast on an etcd data directory.
 
 use std::path::Path;
 
 use crate::config::Config;
 
-/// How to copy the data of etcd's folder `member`, so that a start with the same flags is the same member.
-pub(super) fn advice(config: &Config, member: &Path) -> String {
-    let own = quoted(&member.join("snap/db").to_string_lossy());
-    let mut new = "--data-dir NEW".to_owned();
+/// Returns instructions for importing etcd's `member` directory, so that starting with the same flags keeps the
+/// member's identity.
+pub(super) fn instructions(config: &Config, member: &Path) -> String {
+    let db_file = shell_quote(&member.join("snap/db").to_string_lossy());
+    let mut new_dir_flags = "--data-dir NEW".to_owned();
     if config.store.wal_dir.is_some() {
-        new.push_str(" --wal-dir NEW-WAL");
+        new_dir_flags.push_str(" --wal-dir NEW-WAL");
     }
     let members = config.store.initial_cluster.iter();
     let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
@@ -28,14 +29,14 @@ pub(super) fn advice(config: &Config, member: &Path) -> String {
     let flags: String = flags
         .iter()
         .filter(|(_, value)| !value.is_empty())
-        .map(|(flag, value)| format!(" --{flag} {}", quoted(value)))
+        .map(|(flag, value)| format!(" --{flag} {}", shell_quote(value)))
         .collect();
     let restore = |file: &str| {
         format!(
-            "run `holdfast snapshot restore {file} --skip-hash-check {new}{flags}`, and start holdfast with {new}"
+            "run `holdfast snapshot restore {file} --skip-hash-check {new_dir_flags}{flags}`, and start holdfast with {new_dir_flags}"
         )
     };
-    // Members that were restored from different files would differ.
+    // Members restored from different files would diverge.
     let steps = if config
         .store
         .initial_cluster
@@ -43,26 +44,26 @@ pub(super) fn advice(config: &Config, member: &Path) -> String {
         .any(|(name, _)| *name != config.store.name)
     {
         format!(
-            "To copy the data, stop the clients, and then all members with SIGTERM. All members need the same file: copy {own} \
+            "To copy the data, stop the clients, and then all members with SIGTERM. All members need the same file: copy {db_file} \
              of one member to each machine, as FILE. On this machine, {}",
             restore("FILE")
         )
     } else {
         format!(
-            "To copy the data, stop etcd with SIGTERM, {}. That makes a cluster of one: if etcd has more members, follow \
+            "To copy the data, stop etcd with SIGTERM, {}. This creates a single-member cluster: if etcd has more members, follow \
              docs/migrate.md instead",
-            restore(&own)
+            restore(&db_file)
         )
     };
     format!(
-        "{steps}. If etcd has crashed, first start it again and wait until it answers: otherwise the copy lacks its last \
-         writes. etcd's folder stays as it is"
+        "{steps}. If etcd has crashed, first start it again and wait until it responds: otherwise the copy lacks its last \
+         writes. etcd's data directory is not modified"
     )
 }
 
-/// A word as a shell takes it.
-fn quoted(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "/.,:=_-".contains(letter);
+/// Quotes a word for the shell.
+fn shell_quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.,:=_-".contains(c);
     if word.chars().all(is_plain) {
         return word.to_owned();
     }

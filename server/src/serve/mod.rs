@@ -1,8 +1,10 @@
-//! Puts a node together from its settings, and stops it.
+//! Builds a node from its configuration, starts it and shuts it down.
 //!
-//! - `certificates`: those in use, and when they expire.
-//! - `quarantine`: a member that may not take part in its cluster.
-//! - `process`: the node as a process; `notify`: what a service manager hears of it.
+//! - `apiserver`: connects the Kubernetes API server to the node.
+//! - `certificates`: loads certificates and monitors their expiry.
+//! - `etcd_migration`: instructions for importing an etcd data directory.
+//! - `process`: runs the node as a process. `systemd`: notifies the service manager.
+//! - `quarantine`: runs a member that must not participate in its cluster.
 
 mod apiserver;
 mod certificates;
@@ -35,8 +37,8 @@ pub use process::run;
 
 use crate::config::{Config, ConfigError};
 
-/// How long connections may take to finish when the node stops.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long connections may take to drain at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why the server failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -47,20 +49,20 @@ pub enum StartError {
     /// The store failed to start, or a port could not be opened.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// The data folder is that of an etcd.
-    #[error("{refusal}. {advice}")]
-    OfEtcd {
-        /// Says so.
-        refusal: String,
-        /// How to copy its data.
-        advice: String,
+    /// The data directory belongs to etcd.
+    #[error("{message}. {instructions}")]
+    EtcdDataDir {
+        /// The underlying error message.
+        message: String,
+        /// Instructions for importing the data.
+        instructions: String,
     },
-    /// The certificates of the resource API cannot be read or made.
-    #[error("cannot use the certificates in {folder} (--api-cert-dir)")]
+    /// The certificates of the Kubernetes API cannot be read or generated.
+    #[error("cannot use the certificates in {dir} (--api-cert-dir)")]
     Certificates {
-        /// Their folder.
-        folder: String,
-        /// What is wrong.
+        /// The certificate directory.
+        dir: String,
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -72,7 +74,7 @@ impl From<io::Error> for StartError {
 }
 
 impl StartError {
-    /// Whether the member is to stay up and say why it does not take part.
+    /// Returns whether the member should stay up in quarantine and report this error.
     fn is_quarantine(&self) -> bool {
         matches!(
             self,
@@ -83,7 +85,7 @@ impl StartError {
     }
 }
 
-/// A node that serves.
+/// A running node.
 pub struct Running {
     listeners: Vec<Listeners>,
     shards: Shards,
@@ -94,53 +96,53 @@ pub struct Running {
 }
 
 impl Running {
-    /// Where the first client listener is bound. If the settings said port 0, this names the port that was chosen.
+    /// Returns the address of the first client listener. If port 0 was configured, it has the assigned port.
     pub fn client_addr(&self) -> SocketAddr {
         self.bound(CLIENTS)[0].address
     }
 
-    /// Where the first listener of the resource API is bound, if it is served.
+    /// Returns the address of the first Kubernetes API listener, if the API is enabled.
     pub fn api_addr(&self) -> Option<SocketAddr> {
         self.bound(API).first().map(|bound| bound.address)
     }
 
-    /// Returns once the resource API has the objects that every cluster has, such as the namespace `default`. The leader
-    /// makes them, so do not wait for this on other members.
-    pub async fn furnished(&self) {
-        let mut is_furnished = self.api.bootstrapped();
-        // An error means that the API has ended.
-        let _ = is_furnished.wait_for(|is_there| *is_there).await;
+    /// Waits until the Kubernetes API has its bootstrap objects, such as the `default` namespace. The leader creates
+    /// them, so do not wait for this on other members.
+    pub async fn bootstrapped(&self) {
+        let mut bootstrapped = self.api.bootstrapped();
+        // An error means that the API server has stopped.
+        let _ = bootstrapped.wait_for(|is_done| *is_done).await;
     }
 
-    /// Cuts the connections of all clients, as a network does that breaks. They may connect again.
+    /// Aborts all client connections, as a network failure would. Clients may reconnect.
     pub fn disconnect_clients(&self) {
         self.listeners.iter().for_each(Listeners::abort_connections);
     }
 
-    /// Where a listener is bound.
+    /// Returns the bound addresses of a listener.
     fn bound(&self, listener: usize) -> &[BoundAddress] {
         self.listeners[listener].bound()
     }
 
-    /// The node itself.
+    /// Returns the Raft node.
     pub fn node(&self) -> &Node {
         &self.member.handle().node
     }
 
-    /// Stops in order: takes no new requests, waits for running ones, then ends consensus and flushes the state.
+    /// Shuts down gracefully: stops accepting requests, drains those in flight, then stops Raft and flushes the state.
     pub async fn stop(self) {
-        self.stop_within(PATIENCE).await;
+        self.stop_within(DRAIN_TIMEOUT).await;
     }
 
-    /// The same, but connections may take only `until` to finish.
-    pub async fn stop_within(mut self, mut until: Duration) {
+    /// Like [`stop`](Self::stop), but waits at most `timeout` for connections to drain.
+    pub async fn stop_within(mut self, mut timeout: Duration) {
         self.stopping.send_replace(true);
-        // A watch never ends by itself. Its client is told now, so that the stop need not wait for its connection.
+        // Watches never end on their own. Close them now, so that shutdown does not wait for their connections.
         self.node().hub().close();
         for listeners in self.listeners {
-            let began = Instant::now();
-            listeners.stop(until).await;
-            until = until.saturating_sub(began.elapsed());
+            let start_time = Instant::now();
+            listeners.stop(timeout).await;
+            timeout = timeout.saturating_sub(start_time.elapsed());
         }
         self.member.stop();
         self.shards.stop();
@@ -150,42 +152,43 @@ impl Running {
     }
 }
 
-/// The listeners of a node, by their place in [`Running`].
+/// Indexes into the listeners of [`Running`].
 const CLIENTS: usize = 0;
 const HTTP: usize = 1;
 const METRICS: usize = 2;
 const API: usize = 3;
 
-/// Starts a node. On return it serves, and everything that was committed before it stopped is applied.
+/// Starts a node. On return, it is serving and has applied everything that was committed before it last stopped.
 pub fn start(mut config: Config) -> Result<Running, StartError> {
     let files = rlimit::open_files()?;
     let tokens = TokenProvider::parse(&config.auth_token).map_err(ConfigError::Invalid)?;
-    let api_access = apiserver::load_auth(config.access.clone()).map_err(ConfigError::Invalid)?;
-    // Bind first: a start that cannot serve leaves no trace. Clients that connect now wait until the node is ready.
+    let api_auth = apiserver::load_auth(config.api_auth.clone()).map_err(ConfigError::Invalid)?;
+    // Bind first, so that a failure leaves nothing on disk. Clients that connect now wait until the node is ready.
     let sockets = [
         bind(&config.listen_client_urls)?,
         bind(&config.listen_client_http_urls)?,
         bind(&config.listen_metrics_urls)?,
         bind(&config.listen_api_urls)?,
     ];
-    name_port(&mut config.store.advertise_client_urls, &sockets[CLIENTS]);
+    resolve_port_zero(&mut config.store.advertise_client_urls, &sockets[CLIENTS]);
     let client_tls = certificates::open(config.client_tls.clone())?;
     let prepared =
         PreparedMember::open(config.store.clone(), files).map_err(|error| match &error {
-            MemberError::DataDir(DataDirError::EtcdDataDir(member)) => StartError::OfEtcd {
-                refusal: error.to_string(),
-                advice: etcd_migration::advice(&config, member),
+            MemberError::DataDir(DataDirError::EtcdDataDir(member)) => StartError::EtcdDataDir {
+                message: error.to_string(),
+                instructions: etcd_migration::instructions(&config, member),
             },
             _ => error.into(),
         })?;
 
     let [mut clients, http, monitoring, api_sockets] = sockets;
-    let (api_tls, authorities) = certificates::of_api(&config, &api_sockets)?;
-    // Strangers cannot read the API's keys on the client port. If that has no certificates, the API's let administrators in.
-    let borrowed_tls = api_tls
+    let (api_tls, ca_bundles) = certificates::load_for_api(&config, &api_sockets)?;
+    // Anonymous clients cannot read the Kubernetes API's keys on the client port. If that port has no certificates, it
+    // uses those of the API, so that administrators can authenticate.
+    let fallback_tls = api_tls
         .clone()
         .filter(|_| config.guards_registry && client_tls.is_none());
-    if borrowed_tls.is_some() {
+    if fallback_tls.is_some() {
         clients
             .iter_mut()
             .for_each(|socket| socket.allow_scheme(true));
@@ -197,50 +200,56 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
 
     let member = prepared.start(Arc::default())?;
     let node = member.handle().node.clone();
-    let in_use = [
+    let tls_configs = [
         client_tls.clone(),
         member.peer_tls().cloned(),
         api_tls.clone(),
     ];
-    let in_use: Vec<_> = in_use.into_iter().flatten().collect();
-    certificates::export_expiry(node.metrics(), in_use.clone());
+    let tls_configs: Vec<_> = tls_configs.into_iter().flatten().collect();
+    certificates::export_expiry(node.metrics(), tls_configs.clone());
 
-    let (stopping, stops) = tokio::sync::watch::channel(false);
+    let (stopping, stop_rx) = tokio::sync::watch::channel(false);
     let endpoints = Arc::new(Endpoints::new(node.clone(), config.store.request_timeout));
     let access = AccessController::new(&config.cors, &config.host_whitelist);
-    let web = HttpHandler::new(endpoints.clone(), access, config.has_gateway);
-    let options = service_options(&config, borrowed_tls.is_some());
-    let login = Authenticator::start(tokens, config.bcrypt_cost)?;
+    let http_handler = HttpHandler::new(endpoints.clone(), access, config.has_gateway);
+    let options = service_options(&config, fallback_tls.is_some());
+    let authenticator = Authenticator::start(tokens, config.bcrypt_cost)?;
     node.sessions().reset(config.auth_token_ttl);
-    let service = Router::new(member.handle().clone(), web, login, options, stops);
+    let service = Router::new(
+        member.handle().clone(),
+        http_handler,
+        authenticator,
+        options,
+        stop_rx,
+    );
     let shards = Shards::start(config.client_shards)?;
     shards.handles()[0].spawn(service.monitor_leader(config.store.election_timeout));
-    shards.handles()[0].spawn(certificates::watch(in_use));
+    shards.handles()[0].spawn(certificates::monitor_expiry(tls_configs));
     let api = Arc::new(apiserver::build(
         &node,
         &config,
-        api_access,
-        certificates::to_client_ports(&config)?,
+        api_auth,
+        certificates::client_port_dialer(&config)?,
         api_port,
-        authorities,
+        ca_bundles,
     ));
     if !config.listen_api_urls.is_empty() || registry_guard::is_set(&node.reader().view()) {
-        certificates::log_protection(&config);
+        certificates::log_registry_guard(&config);
     }
     if !config.listen_api_urls.is_empty() {
-        // Read the schemas here, and not on a thread that serves connections.
+        // Load the schemas here rather than on a thread that serves connections.
         holdfast_machinery::scheme::api_resource::Scheme::builtin();
         shards.handles()[0].spawn(api.clone().run());
     }
     let http_only = Arc::new(HttpOnlyRouter(service.clone()));
     let monitor = Arc::new(MetricsRouter(endpoints));
-    let serve = Serving {
+    let serve = ListenerFactory {
         shards: &shards,
         options: listen_options(&config, files),
     };
-    // In the order of their numbers.
+    // In index order: `CLIENTS`, `HTTP`, `METRICS`, `API`.
     let listeners = vec![
-        serve.start(clients, client_tls.clone().or(borrowed_tls), service)?,
+        serve.start(clients, client_tls.clone().or(fallback_tls), service)?,
         serve.start(http, client_tls.clone(), http_only)?,
         serve.start(monitoring, client_tls, monitor)?,
         serve.start(api_sockets, api_tls, api.clone())?,
@@ -254,8 +263,8 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     })
 }
 
-/// Puts the port that the system chose into the addresses that clients are told, where these name port 0.
-fn name_port(advertised: &mut [String], sockets: &[Socket]) {
+/// Replaces port 0 in the advertised URLs with the port that the OS assigned.
+fn resolve_port_zero(advertised: &mut [String], sockets: &[Socket]) {
     let Some(socket) = sockets.first() else {
         return;
     };
@@ -267,12 +276,12 @@ fn name_port(advertised: &mut [String], sockets: &[Socket]) {
     }
 }
 
-fn service_options(config: &Config, borrows_tls: bool) -> holdfast_etcd::Options {
+fn service_options(config: &Config, uses_kubernetes_ca: bool) -> holdfast_etcd::Options {
     holdfast_etcd::Options {
         response_idle_timeout: config.unread_timeout,
         slow_request: config.slow_request,
         has_extensive_metrics: config.has_extensive_metrics,
-        uses_kubernetes_ca: borrows_tls,
+        uses_kubernetes_ca,
         guard: match (config.guards_registry, config.listen_api_urls.is_empty()) {
             (false, _) => Enforcement::Never,
             (true, true) => Enforcement::IfMarked,
@@ -281,13 +290,13 @@ fn service_options(config: &Config, borrows_tls: bool) -> holdfast_etcd::Options
     }
 }
 
-/// What all listeners for clients share.
-struct Serving<'a> {
+/// Starts listeners with shared shards and options.
+struct ListenerFactory<'a> {
     shards: &'a Shards,
     options: listener::Options,
 }
 
-impl Serving<'_> {
+impl ListenerFactory<'_> {
     fn start<S: Serve>(
         &self,
         sockets: Vec<Socket>,
@@ -318,17 +327,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_printed_with_its_causes() {
+    fn an_error_is_printed_with_its_sources() {
         let source = io::Error::from(io::ErrorKind::AddrInUse);
         let error = MemberError::Listen {
             url: "http://127.0.0.1:1".to_owned(),
             source,
         };
-        let text = holdfast_store::internal::types::error_chain(&error);
+        let message = holdfast_store::internal::types::error_chain(&error);
         assert!(
-            text.starts_with("cannot listen on http://127.0.0.1:1 (another etcd"),
-            "{text}"
+            message.starts_with("cannot listen on http://127.0.0.1:1 (another etcd"),
+            "{message}"
         );
-        assert!(text.ends_with(": address in use"), "{text}");
+        assert!(message.ends_with(": address in use"), "{message}");
     }
 }

@@ -1,4 +1,4 @@
-//! A node as a process: it says what it starts with, serves until a signal or a fault, and ends.
+//! Runs a node as a process: logs its configuration, serves until a signal or a fatal error, and exits.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use crate::config::{Config, ConfigWarning};
 use crate::logging;
 use crate::signals::Signals;
 
-/// Runs a node as a process: until a signal, or until it cannot go on.
+/// Runs a node until it receives a signal or hits a fatal error.
 pub fn run(config: Config) -> ExitCode {
     if let Err(error) = logging::start(&config.log) {
         let _ = writeln!(io::stderr(), "holdfast: {error}");
@@ -30,7 +30,7 @@ pub fn run(config: Config) -> ExitCode {
 }
 
 fn serve(config: Config) -> ExitCode {
-    // First of all: threads need address space, too.
+    // This comes first, because threads need address space too.
     if let Err(error) = rlimit::address_space(config.store.memory.total()) {
         return fail(&error.into());
     }
@@ -46,15 +46,15 @@ fn serve(config: Config) -> ExitCode {
             Ok(signals) => signals,
             Err(error) => return fail(&error.into()),
         };
-        announce(&config);
+        log_config(&config);
         rlimit::raise_open_files();
         let banner = banner(&config);
-        let settings = config.clone();
+        let saved_config = config.clone();
         let started = tokio::select! {
             started = tokio::task::spawn_blocking(move || start(config)) => started,
-            // End without cleaning up: a process may die at any point of its start.
+            // Exit without cleanup: startup is crash-safe at every point.
             name = signals.next() => {
-                tracing::info!(signal = name, "received signal while starting; ending at once");
+                tracing::info!(signal = name, "received signal while starting; exiting immediately");
                 logging::flush();
                 std::process::exit(0);
             }
@@ -62,10 +62,10 @@ fn serve(config: Config) -> ExitCode {
         let running = match started.map_err(io::Error::other) {
             Ok(Ok(running)) => running,
             Ok(Err(error)) if error.is_quarantine() => {
-                return quarantine::stay(&settings, &holdfast_store::internal::types::error_chain(&error), &mut signals).await;
+                return quarantine::serve(&saved_config, &holdfast_store::internal::types::error_chain(&error), &mut signals).await;
             }
-            // This member was quarantined while it was starting: another member found out why.
-            Ok(Err(_)) if is_quarantined(&settings.store.data_dir) => return begin_anew(),
+            // The member was quarantined during startup, because of what another member reported.
+            Ok(Err(_)) if is_quarantined(&saved_config.store.data_dir) => return reexec(),
             Ok(Err(error)) => return fail(&error),
             Err(error) => return fail(&error.into()),
         };
@@ -84,8 +84,8 @@ fn serve(config: Config) -> ExitCode {
         }
         for (listener, traffic) in [(HTTP, "http"), (METRICS, "metrics")] {
             for bound in running.bound(listener) {
-                let how = if bound.schemes.plain { "without" } else { "with" };
-                tracing::info!(traffic, address = %bound, "serving {how} encryption");
+                let with_or_without = if bound.schemes.plain { "without" } else { "with" };
+                tracing::info!(traffic, address = %bound, "serving {with_or_without} encryption");
             }
         }
         for bound in running.bound(API) {
@@ -95,30 +95,30 @@ fn serve(config: Config) -> ExitCode {
         if running.bound(API).is_empty() {
             tracing::info!("the Kubernetes API is off; --listen-api-urls turns it on");
         }
-        systemd::tell("READY=1");
+        systemd::notify("READY=1");
         if io::stdout().is_terminal() || std::env::args_os().len() == 1 {
-            // It comes last, where people look for it.
+            // Flush the log first, so that the banner is printed last.
             logging::flush();
-            // Nobody reads it if this fails.
+            // If this fails, there is no reader.
             let _ = io::stdout().write_all(banner(running.client_addr()).as_bytes());
         }
-        let ending = tokio::select! {
+        let exit_cause = tokio::select! {
             name = signals.next() => Ok(name),
             reason = running.node().failed() => Err(reason),
         };
-        match ending {
+        match exit_cause {
             Ok(name) => {
                 tracing::info!(signal = name, "received signal; shutting down");
-                systemd::tell("STOPPING=1");
+                systemd::notify("STOPPING=1");
                 stop(running, &mut signals).await
             }
-            // Its state is not written any more: that cannot be trusted. Everything acknowledged is in the log.
+            // Do not flush the state, which cannot be trusted. All acknowledged writes are in the WAL.
             Err(reason) => {
-                tracing::error!(target: logging::FATAL, reason, "the node cannot go on");
-                if is_quarantined(&settings.store.data_dir) {
-                    return begin_anew();
+                tracing::error!(target: logging::FATAL, reason, "the node cannot continue");
+                if is_quarantined(&saved_config.store.data_dir) {
+                    return reexec();
                 }
-                // Its threads may still be working, also in the database, so nothing is closed under them.
+                // Its threads may still be running, even inside the database, so nothing may be closed.
                 std::mem::forget(running);
                 ExitCode::FAILURE
             }
@@ -126,9 +126,9 @@ fn serve(config: Config) -> ExitCode {
     })
 }
 
-/// Runs the program anew in this process, with the same arguments and process id. A quarantined node has no use for its
-/// memory and its threads, and the new start says why the node does not take part.
-fn begin_anew() -> ExitCode {
+/// Re-executes the program with the same arguments and process ID. This frees the memory and threads of a quarantined
+/// node, and the new process reports the reason for the quarantine.
+fn reexec() -> ExitCode {
     let mut arguments = std::env::args_os();
     let mut command = Command::new("/proc/self/exe");
     if let Some(name) = arguments.next() {
@@ -136,19 +136,19 @@ fn begin_anew() -> ExitCode {
     }
     logging::flush();
     let error = command.args(arguments).exec();
-    tracing::error!(%error, "cannot restart; start the node again to see why it does not take part in the cluster");
+    tracing::error!(%error, "cannot restart; start the node again to see why it is quarantined");
     ExitCode::FAILURE
 }
 
-/// Ends a node in order, unless a second signal comes meanwhile.
+/// Shuts a node down gracefully, or exits immediately on a second signal.
 async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
-    // Stop on another thread: parts of this block, and signals must be heard meanwhile.
+    // Shut down on another thread: parts of it block, and signals must still be handled.
     let runtime = Handle::current();
     let stopped = tokio::task::spawn_blocking(move || runtime.block_on(running.stop()));
     tokio::select! {
         stopped = stopped => {
             if let Err(error) = stopped {
-                tracing::error!(error = holdfast_store::internal::types::error_chain(&error), "the stop failed");
+                tracing::error!(error = holdfast_store::internal::types::error_chain(&error), "shutdown failed");
                 return ExitCode::FAILURE;
             }
             tracing::info!("stopped");
@@ -157,7 +157,7 @@ async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
         name = signals.next() => {
             tracing::warn!(
                 signal = name,
-                "received a second signal; ending at once, and the next start recovers from the log"
+                "received a second signal; exiting immediately, the next start will replay the WAL"
             );
             logging::flush();
             std::process::exit(1);
@@ -165,19 +165,19 @@ async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
     }
 }
 
-/// Ends a start that failed, with a line for machines and, at a terminal, one for people.
+/// Reports a startup failure with a structured log line and, on a terminal, a plain message.
 fn fail(error: &StartError) -> ExitCode {
-    let text = holdfast_store::internal::types::error_chain(error);
-    tracing::error!(target: logging::FATAL, error = text, "cannot start");
+    let message = holdfast_store::internal::types::error_chain(error);
+    tracing::error!(target: logging::FATAL, error = message, "cannot start");
     if io::stderr().is_terminal() {
         logging::flush();
-        let _ = writeln!(io::stderr(), "\nholdfast: {text}");
+        let _ = writeln!(io::stderr(), "\nholdfast: {message}");
     }
     ExitCode::FAILURE
 }
 
-/// Logs what is starting, and which settings do not do what their author may think.
-fn announce(config: &Config) {
+/// Logs the configuration, and warns about settings that may not have the intended effect.
+fn log_config(config: &Config) {
     let list = |urls: &[ListenUrl]| {
         urls.iter()
             .map(ToString::to_string)
@@ -194,13 +194,10 @@ fn announce(config: &Config) {
         client_shards = config.client_shards,
         "starting"
     );
-    for note in &config.warnings {
-        match note {
-            ConfigWarning::NoEffect(place) => {
-                tracing::warn!(
-                    setting = place,
-                    "this setting is accepted but has no effect"
-                );
+    for warning in &config.warnings {
+        match warning {
+            ConfigWarning::NoEffect(setting) => {
+                tracing::warn!(setting, "this setting is accepted but has no effect");
             }
             ConfigWarning::UnknownVariable(variable) => {
                 tracing::warn!(variable, "unrecognized environment variable");
@@ -208,7 +205,7 @@ fn announce(config: &Config) {
             ConfigWarning::ShadowedVariable(variable) => {
                 tracing::info!(
                     variable,
-                    "this variable is set, but the flag is set, too, and overrides it"
+                    "this environment variable is overridden by its flag"
                 );
             }
             ConfigWarning::WithoutTls(url) => tracing::warn!(
@@ -217,7 +214,7 @@ fn announce(config: &Config) {
                  and clients need no certificate there"
             ),
             ConfigWarning::WeakCipher(suite) => {
-                tracing::warn!(suite, "this cipher suite is not safe, and is not offered");
+                tracing::warn!(suite, "this cipher suite is insecure and is not offered");
             }
             ConfigWarning::ConfigFileOverrides(path) => tracing::warn!(
                 path = %path.display(),
@@ -227,21 +224,21 @@ fn announce(config: &Config) {
     }
 }
 
-/// What to type next, for somebody who has just started a node by hand.
+/// Returns a function that formats the banner, which suggests first commands to an interactive user.
 fn banner(config: &Config) -> impl FnOnce(SocketAddr) -> String + use<> {
     let data_dir = config.store.data_dir.display().to_string();
     let kubectl = config.listen_api_urls.first().map(|url| {
-        let how = if url.is_secure() {
+        let flags = if url.is_secure() {
             format!("--kubeconfig {data_dir}/{KUBECONFIG}")
         } else {
             format!("--server {url}")
         };
-        let page = if url.is_secure() {
-            format!("kubectl {how} proxy            # then open http://127.0.0.1:8001/\n  ")
+        let web_ui = if url.is_secure() {
+            format!("kubectl {flags} proxy            # then open http://127.0.0.1:8001/\n  ")
         } else {
             String::new()
         };
-        format!("kubectl {how} get namespaces\n  {page}")
+        format!("kubectl {flags} get namespaces\n  {web_ui}")
     });
     let kubectl = kubectl.unwrap_or_default();
     let is_secure = config.listen_client_urls[0].is_secure();
@@ -261,15 +258,15 @@ fn banner(config: &Config) -> impl FnOnce(SocketAddr) -> String + use<> {
              {etcdctl} get greeting\n  \
              {etcdctl} watch greeting\n  \
              {kubectl}curl{certificates} {scheme}://{address}/health\n\n\
-             Ctrl-C ends it; the data stays. Settings: holdfast --help\n\n"
+             Press Ctrl-C to stop; the data is kept. Settings: holdfast --help\n\n"
         )
     }
 }
 
-/// The flags with which etcdctl, or curl, connects to a node with TLS.
+/// Returns the flags that etcdctl or curl needs to connect to a node with TLS.
 fn certificate_flags(tls: &Settings) -> String {
-    let own = tls.identity.as_ref().map(|identity| &identity.certificate);
-    let trusted = tls.ca_file.as_ref().or(own);
+    let server_cert = tls.identity.as_ref().map(|identity| &identity.certificate);
+    let trusted = tls.ca_file.as_ref().or(server_cert);
     let mut flags =
         trusted.map_or_else(String::new, |file| format!(" --cacert {}", file.display()));
     if tls.client_auth == ClientAuthMode::Required {

@@ -1,4 +1,4 @@
-//! A member that may not take part in its cluster: it leaves its data alone, and tells everybody why.
+//! Runs a member that must not participate in its cluster. It leaves its data untouched, and reports the reason.
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -20,15 +20,15 @@ use super::{bind, certificates, systemd};
 use crate::config::Config;
 use crate::signals::Signals;
 
-/// How often the reason is logged again.
-const REMIND: Duration = Duration::from_secs(60 * 60);
+/// How often the reason is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
-/// How long clients may take to leave at the end.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// How long connections may take to drain at shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Clients do not repeat these calls, unless a member says that it cannot do what others can: then clients that know
-/// other members ask those. If the answer were the reason instead, each write that reaches this member would fail.
-const WRITES: [&str; 6] = [
+/// Clients do not retry these RPCs, except on the error that a learner returns: then they try another endpoint. If the
+/// reason were returned instead, every write that reaches this member would fail.
+const WRITE_METHODS: [&str; 6] = [
     "/etcdserverpb.KV/Put",
     "/etcdserverpb.KV/DeleteRange",
     "/etcdserverpb.KV/Txn",
@@ -37,22 +37,24 @@ const WRITES: [&str; 6] = [
     "/etcdserverpb.Lease/LeaseRevoke",
 ];
 
-/// Answers every other request with the reason.
-struct Notice {
-    refusal: Status,
+/// Rejects all requests. Except for writes, the response carries the reason for the quarantine.
+struct QuarantineHandler {
+    status: Status,
 }
 
-impl Serve for Notice {
+impl Serve for QuarantineHandler {
     async fn respond(&self, _: &Peer, request: Request<RequestBody>) -> Response<Body> {
-        let kind = request.headers().get(CONTENT_TYPE);
-        if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
-            let is_write = WRITES.contains(&request.uri().path());
+        let content_type = request.headers().get(CONTENT_TYPE);
+        if content_type
+            .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"))
+        {
+            let is_write = WRITE_METHODS.contains(&request.uri().path());
             return match is_write {
                 true => codec::error_response(&NOT_SUPPORTED_FOR_LEARNER),
-                false => codec::error_response(&self.refusal),
+                false => codec::error_response(&self.status),
             };
         }
-        let reason = serde_json::json!({"health": "false", "reason": self.refusal.message()});
+        let reason = serde_json::json!({"health": "false", "reason": self.status.message()});
         let mut response = Response::new(Body::Other(Box::pin(Full::new(Bytes::from(
             reason.to_string(),
         )))));
@@ -63,10 +65,10 @@ impl Serve for Notice {
     }
 }
 
-/// Stays up until a signal comes.
-pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -> ExitCode {
-    let notice = Arc::new(Notice {
-        refusal: Status::new(Code::Unavailable, format!("etcdserver: {reason}")),
+/// Serves the reason for the quarantine until a signal arrives.
+pub(super) async fn serve(config: &Config, reason: &str, signals: &mut Signals) -> ExitCode {
+    let handler = Arc::new(QuarantineHandler {
+        status: Status::new(Code::Unavailable, format!("etcdserver: {reason}")),
     });
     let ports = [
         (&config.listen_client_urls, &config.client_tls),
@@ -75,17 +77,17 @@ pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -
         (&config.store.listen_peer_urls, &config.store.peer_tls),
     ];
     let mut listeners = Vec::new();
-    // If one port is taken, the others still tell the reason.
+    // If one port is in use, the others still report the reason.
     for (urls, tls) in ports {
-        let here = [Handle::current()];
+        let runtimes = [Handle::current()];
         let options = listener::Options::default();
         let listening = bind(urls).and_then(|sockets| {
             let tls = certificates::open(tls.clone())?;
             Ok(Listeners::start(
                 sockets,
                 tls,
-                notice.clone(),
-                &here,
+                handler.clone(),
+                &runtimes,
                 options,
             )?)
         });
@@ -97,7 +99,7 @@ pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -
             ),
         }
     }
-    systemd::tell("READY=1\nSTATUS=quarantined");
+    systemd::notify("READY=1\nSTATUS=quarantined");
     loop {
         tracing::error!("{reason}");
         tokio::select! {
@@ -105,11 +107,11 @@ pub(super) async fn stay(config: &Config, reason: &str, signals: &mut Signals) -
                 tracing::info!(signal = name, "received signal; stopped");
                 break;
             }
-            () = tokio::time::sleep(REMIND) => {}
+            () = tokio::time::sleep(LOG_INTERVAL) => {}
         }
     }
     for listening in listeners {
-        listening.stop(PATIENCE).await;
+        listening.stop(DRAIN_TIMEOUT).await;
     }
     ExitCode::SUCCESS
 }

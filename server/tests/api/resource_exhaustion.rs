@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::net::TcpStream;
 
 use bytes::Bytes;
-use holdfast_testkit::{Node, eventually, http as plain};
+use holdfast_testkit::{Node, eventually, http as http1};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::client::conn::http2;
@@ -34,7 +34,7 @@ fn assert_serves(api: &Api) {
     let object = json!({ "metadata": { "generateName": "other-" } });
     api.send(&post(CONFIG_MAPS, &object)).ok(201);
     let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "YWFh".repeat(300_000));
-    assert_eq!(plain::post(&api.etcd, "/v3/kv/put", &large).status, 200);
+    assert_eq!(http1::post(&api.etcd, "/v3/kv/put", &large).status, 200);
 }
 
 /// Returns whether the server has aborted the request with a 429.
@@ -78,9 +78,9 @@ fn idle_connections_are_evicted_but_active_ones_are_kept() {
     let dir = TempDir::new().unwrap();
     let node = Node::start_under(&low_fd_limit, dir.path(), &[]);
     let watch = r#"{"create_request":{"key":"YQ=="}}"#;
-    let mut watch = plain::open(&node.endpoint, "POST", "/v3/watch", &[], watch);
-    assert_eq!(plain::head(&mut watch).0, 200);
-    plain::chunk(&mut watch).unwrap();
+    let mut watch = http1::open(&node.endpoint, "POST", "/v3/watch", &[], watch);
+    assert_eq!(http1::head(&mut watch).0, 200);
+    http1::chunk(&mut watch).unwrap();
     // A client that has sent half a request counts as idle, too.
     for prefix in ["", "GET /health HTTP/1.1\r\nHost: localhost\r\nX-Half: "] {
         let _idle: Vec<_> = (0..IDLE)
@@ -90,11 +90,11 @@ fn idle_connections_are_evicted_but_active_ones_are_kept() {
                 connection
             })
             .collect();
-        assert_eq!(plain::get(&node.endpoint, "/health").status, 200);
+        assert_eq!(http1::get(&node.endpoint, "/health").status, 200);
     }
     let put = r#"{"key":"YQ==","value":"YQ=="}"#;
-    assert_eq!(plain::post(&node.endpoint, "/v3/kv/put", put).status, 200);
-    let event = plain::chunk(&mut watch).unwrap();
+    assert_eq!(http1::post(&node.endpoint, "/v3/kv/put", put).status, 200);
+    let event = http1::chunk(&mut watch).unwrap();
     assert!(event.contains(r#""events""#), "{event}");
 }
 
@@ -161,8 +161,8 @@ fn others_are_served_while_lists_are_unread() {
     };
     let _lists: Vec<_> = (0..LISTS).map(list).collect();
     let everything = r#"{"key":"AA==","range_end":"AA=="}"#;
-    let range = |_| plain::open(&api.etcd, "POST", "/v3/kv/range", &[], everything);
+    let range = |_| http1::open(&api.etcd, "POST", "/v3/kv/range", &[], everything);
     let mut ranges: Vec<_> = (0..LISTS).map(range).collect();
-    assert_eq!(plain::head(&mut ranges[0]).0, 200);
+    assert_eq!(http1::head(&mut ranges[0]).0, 200);
     assert_serves(&api);
 }

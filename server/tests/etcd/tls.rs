@@ -10,7 +10,7 @@ use bytes::Bytes;
 use holdfast_client::Client;
 use holdfast_net::tls::{Identity, Protocol, Settings, Tls};
 use holdfast_testkit::certificates::CertificateAuthority;
-use holdfast_testkit::{Node, http as plain, real};
+use holdfast_testkit::{Node, http as http1, real};
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2;
@@ -437,7 +437,7 @@ fn one_address_serves_both_schemes_and_a_unix_socket_serves_etcdctl() {
         );
     }
     // The host whitelist applies only to plaintext requests.
-    assert_eq!(plain::get(&endpoint, "/version").status, 421);
+    assert_eq!(http1::get(&endpoint, "/version").status, 421);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

@@ -513,7 +513,7 @@ async fn a_failed_sync_stops_the_node_and_nothing_is_acknowledged_after_it() {
     };
     assert_contains_all(stop, &["the raft log cannot be written", "os error 5"]);
     let fatal = log.iter().find(|line| line.contains(r#""level":"fatal""#));
-    assert_contains_all(fatal.unwrap(), &["the node cannot go on", "os error 5"]);
+    assert_contains_all(fatal.unwrap(), &["the node cannot continue", "os error 5"]);
 
     // Writes in flight at the failed sync may or may not be present. Acknowledged writes must be.
     let node = Node::start(&data);

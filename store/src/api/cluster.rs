@@ -4,7 +4,7 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
 
-use super::store::{call, run_blocking};
+use super::store::{request_context, run_blocking};
 use super::{Error, ErrorKind, MemberId, Revision, Store};
 use crate::membership;
 use crate::raft::defragment::DefragmentError;
@@ -66,7 +66,7 @@ impl Store {
         let handle = self.handle()?;
         handle
             .node
-            .read_barrier(&call(&handle))
+            .read_barrier(&request_context(&handle))
             .await
             .map_err(Error::from_read)?;
         let members = handle.members().into_iter().map(|member| Member {
@@ -93,8 +93,13 @@ impl Store {
 
     async fn add(&self, peer_url: &str, is_learner: bool) -> Result<MemberId, Error> {
         let handle = self.handle()?;
-        let added =
-            membership::add(&handle, &call(&handle), &[peer_url.to_owned()], is_learner).await;
+        let added = membership::add(
+            &handle,
+            &request_context(&handle),
+            &[peer_url.to_owned()],
+            is_learner,
+        )
+        .await;
         added
             .map(|(member, _)| MemberId(member.id))
             .map_err(Error::from_membership)
@@ -103,14 +108,14 @@ impl Store {
     /// Promotes a learner to a voting member. This fails until the learner has caught up with the leader.
     pub async fn promote_member(&self, id: MemberId) -> Result<(), Error> {
         let handle = self.handle()?;
-        let promoted = membership::promote(&handle, &call(&handle), id.get()).await;
+        let promoted = membership::promote(&handle, &request_context(&handle), id.get()).await;
         promoted.map(drop).map_err(Error::from_membership)
     }
 
     /// Removes a member, which then stops. The change is rejected if the remaining members would lack a quorum.
     pub async fn remove_member(&self, id: MemberId) -> Result<(), Error> {
         let handle = self.handle()?;
-        let removed = membership::remove(&handle, &call(&handle), id.get()).await;
+        let removed = membership::remove(&handle, &request_context(&handle), id.get()).await;
         removed.map(drop).map_err(Error::from_membership)
     }
 
@@ -132,7 +137,7 @@ impl Store {
     pub async fn reclaim_space(&self) -> Result<(), Error> {
         let handle = self.handle()?;
         let node = handle.node.clone();
-        node.read_barrier(&call(&handle))
+        node.read_barrier(&request_context(&handle))
             .await
             .map_err(Error::from_read)?;
         node.wait_for_gc(node.reader().view().compact_revision, None)

@@ -10,7 +10,7 @@ use crate::validation::InvalidRequest;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The category of an [`Error`], which tells the caller what to do next.
+/// The category of an [`Error`], which determines how to handle it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {

@@ -11,7 +11,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::Access;
 use holdfast_state::{CommandResponse, Reader, RequestError, StoreError, View};
 
-use super::store::{call, run_blocking};
+use super::store::{request_context, run_blocking};
 use super::types::copy;
 use super::{Error, ErrorKind, KeyValue, Keys, LeaseId, Revision, Store};
 use crate::bootstrap::MemberHandle;
@@ -162,7 +162,7 @@ impl<'a> IntoFuture for Range<'a> {
             let access = Access::Read(&request.key, &request.range_end);
             let view = handle
                 .node
-                .read(&call(&handle), access, request.serializable)
+                .read(&request_context(&handle), access, request.serializable)
                 .await
                 .map_err(Error::from_read)?;
             let revision =

@@ -8,7 +8,7 @@ use holdfast_state::RequestError;
 use holdfast_state::lease::MAX_TTL;
 
 use super::kv::unexpected_response;
-use super::store::call;
+use super::store::request_context;
 use super::{Error, LeaseId, Store};
 use crate::raft::node::RequestContext;
 use crate::types::{KeepAliveResult, LeaseTtlStatus, NodeError};
@@ -35,7 +35,7 @@ impl Store {
         };
         let response = handle
             .node
-            .grant_lease(&call(&handle), request)
+            .grant_lease(&request_context(&handle), request)
             .await
             .map_err(Error::from_write)?;
         LeaseId::new(response.id).ok_or_else(unexpected_response)

@@ -120,7 +120,7 @@ impl Store {
     pub async fn save_snapshot(&self, path: impl AsRef<Path>) -> Result<Revision, Error> {
         let (handle, path) = (self.handle()?, path.as_ref().to_owned());
         // A backup is most valuable when the quorum is lost, so the local state is used in that case.
-        if let Err(error) = handle.node.read_barrier(&call(&handle)).await {
+        if let Err(error) = handle.node.read_barrier(&request_context(&handle)).await {
             tracing::warn!(%error, "saving a snapshot that may lack recent writes");
         }
         let revision = run_blocking(move || save::save(&handle, &path)).await?;
@@ -156,7 +156,7 @@ impl Store {
             .map_err(Error::from_validation)?;
         handle
             .node
-            .propose(&call(&handle), op)
+            .propose(&request_context(&handle), op)
             .await
             .map_err(Error::from_write)
     }
@@ -177,7 +177,7 @@ impl fmt::Debug for Store {
 }
 
 /// Returns the context of a request with the configured timeout.
-pub(super) fn call(handle: &MemberHandle) -> RequestContext {
+pub(super) fn request_context(handle: &MemberHandle) -> RequestContext {
     RequestContext::new(handle.config.request_timeout)
 }
 

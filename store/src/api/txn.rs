@@ -14,7 +14,7 @@ use holdfast_state::auth::Access;
 use super::kv::{
     delete_request, evaluate, put_request, range_request, revision_of, unexpected_response,
 };
-use super::store::call;
+use super::store::request_context;
 use super::types::copy;
 use super::{Error, KeyValue, Keys, LeaseId, Revision, Store};
 use crate::validation::{self, MAX_TXN_KEYS};
@@ -93,7 +93,7 @@ impl<'a> IntoFuture for Txn<'a> {
             let response = if validation::is_read_only(&request) {
                 let view = handle
                     .node
-                    .read(&call(&handle), Access::Txn(&request), false)
+                    .read(&request_context(&handle), Access::Txn(&request), false)
                     .await
                     .map_err(Error::from_read)?;
                 evaluate(handle, view, move |reader, view, work| {

@@ -167,13 +167,13 @@ fn init_wal(
     is_single_member: bool,
 ) -> Result<(), BackupError> {
     let options = WalOptions::new(identity.cluster_id, identity.member_id);
-    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(dir.wal())), options)?;
+    let (wal, worker, _) = Wal::open(Arc::new(RealFs::new(dir.wal())), options)?;
     let results = Arc::new(Mutex::new(Vec::new()));
     let done = || {
         let results = results.clone();
         Box::new(move |result: io::Result<()>| results.lock().push(result))
     };
-    log.save_vote(
+    wal.save_vote(
         Vote {
             term: APPLIED.term,
             voted_for: Some(identity.member_id),
@@ -182,13 +182,13 @@ fn init_wal(
         },
         done(),
     );
-    log.purge(APPLIED, done());
-    log.save_committed(APPLIED);
-    log.close();
+    wal.purge(APPLIED, done());
+    wal.save_committed(APPLIED);
+    wal.close();
     worker.run();
     let results = std::mem::take(&mut *results.lock());
     results.into_iter().collect::<io::Result<Vec<()>>>()?;
-    match log.failure() {
+    match wal.failure() {
         Some(error) => Err(error.into()),
         None => Ok(()),
     }

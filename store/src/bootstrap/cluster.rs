@@ -275,8 +275,8 @@ pub(super) fn publish(
     };
     runtime.spawn(async move {
         loop {
-            let call = RequestContext::new(timeout);
-            let published = publish::publish(&node, &call, initial_members.clone(), own.clone()).await;
+            let ctx = RequestContext::new(timeout);
+            let published = publish::publish(&node, &ctx, initial_members.clone(), own.clone()).await;
             // Only the first attempt has a receiver.
             let _ = first.send(());
             match published {

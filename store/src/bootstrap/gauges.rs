@@ -12,7 +12,7 @@ use crate::metrics::{self, Metrics};
 use crate::raft::node::Node;
 
 /// Registers the callback that updates these metrics on each scrape.
-pub(super) fn register(metrics: &Metrics, node: &Node, log: Wal, config: &Config) {
+pub(super) fn register(metrics: &Metrics, node: &Node, wal: Wal, config: &Config) {
     let memory = config.memory;
     let budget = [
         ("index+values", memory.values),
@@ -53,7 +53,7 @@ pub(super) fn register(metrics: &Metrics, node: &Node, log: Wal, config: &Config
             pages.bytes,
         );
         let log_tail = metrics.memory.with_label_values(&["log_tail"]);
-        metrics::set(&log_tail, log.tail_bytes() as u64);
+        metrics::set(&log_tail, wal.tail_bytes() as u64);
 
         let (written, read) = (view.operations, *metrics.reads.lock());
         metrics::advance(&metrics.puts, written.puts);

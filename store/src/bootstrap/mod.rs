@@ -142,10 +142,10 @@ impl PreparedMember {
             clock: clock.clone(),
             exec: exec.clone(),
         };
-        let (node, raft_thread, log, closed) =
+        let (node, raft_thread, wal, closed) =
             start_node(&config, files, &storage, peers, services, cancelled)?;
         let runtime = raft_thread.runtime().clone();
-        let targets = monitor_targets(&config, &storage, &node, write_gate.clone(), &log);
+        let targets = monitor_targets(&config, &storage, &node, write_gate.clone(), &wal);
         let mut member = RunningMember {
             handle: MemberHandle {
                 node: node.clone(),
@@ -165,19 +165,19 @@ impl PreparedMember {
             _lock: DirectoryLock(Some((closed, storage))),
         };
         // Declared after `member`, so that an early return releases the database before `member` waits for that.
-        let (node, log, metrics) = (node, log, metrics);
+        let (node, wal, metrics) = (node, wal, metrics);
         member.disk_monitor = Some(disk_monitor::Monitor::start(
             write_gate.space.clone(),
             targets,
         )?);
         let MemberHandle { config, own, .. } = &member.handle;
-        gauges::register(&metrics, &node, log.clone(), config);
+        gauges::register(&metrics, &node, wal.clone(), config);
         if config.scrub_rate > 0 {
             let owner = node.clone();
             let on_corruption = Box::new(move |reason| owner.stop_with_error(reason));
             let (scrub, handle) = Scrub::new(
                 node.engine().clone(),
-                log,
+                wal,
                 metrics,
                 clock,
                 config.scrub_rate,
@@ -396,17 +396,17 @@ fn start_node(
 
     let started = Instant::now();
     let dir = instrumented::timed_wal(
-        storage.log.clone(),
+        storage.wal.clone(),
         metrics.clone(),
         write_gate.clone(),
         clock.clone(),
     );
-    let log_options = WalOptions {
+    let wal_options = WalOptions {
         segment_bytes: storage.log_bytes,
         tail_bytes: bytes(memory.log_tail),
         ..WalOptions::new(storage.log_cluster_id, member_id)
     };
-    let (log, log_worker, recovered) = Wal::open(dir, log_options)?;
+    let (wal, wal_worker, recovered) = Wal::open(dir, wal_options)?;
     if let Some(dir) = &storage.dir {
         dir.mark_wal_created()?;
     }
@@ -466,8 +466,8 @@ fn start_node(
         auto_compaction: config.auto_compaction,
         corruption_check_interval: config.corruption_check_interval,
         machine,
-        log: log.clone(),
-        log_worker,
+        wal: wal.clone(),
+        wal_worker,
         hub,
         databases: Arc::new(databases),
         metrics: metrics.clone(),
@@ -476,7 +476,7 @@ fn start_node(
         clock,
     };
     let (node, raft_thread) = RaftThread::spawn(options, peers.listen, cancelled)?;
-    Ok((node, raft_thread, log, closed))
+    Ok((node, raft_thread, wal, closed))
 }
 
 /// Describes what the disk monitor checks: free space and the size of the database.
@@ -485,13 +485,13 @@ fn monitor_targets(
     storage: &MemberStorage,
     node: &Node,
     write_gate: Arc<WriteGate>,
-    log: &Wal,
+    wal: &Wal,
 ) -> disk_monitor::MonitorTargets {
     let engine = node.engine().clone();
     let dirs = storage.dir.as_ref();
     disk_monitor::MonitorTargets {
         dirs: dirs.map(|dir| (dir.member().to_owned(), dir.wal().to_owned())),
-        log: log.clone(),
+        wal: wal.clone(),
         requirements: disk_monitor::SpaceRequirements {
             segment: storage.log_bytes,
             memtables: config.memory.memtables,

@@ -13,16 +13,16 @@ use crate::types::NodeError;
 /// The caller may retry after an error. Only a rejection is final: it means that this member was removed.
 pub(crate) async fn publish(
     node: &Node,
-    call: &RequestContext,
+    ctx: &RequestContext,
     initial_members: Vec<Member>,
     own: Member,
 ) -> Result<(), NodeError> {
     if let Some(change) = bootstrap_change(&node.reader().view().members, initial_members) {
-        node.change_members(call, change).await?;
+        node.change_members(ctx, change).await?;
     }
     let change = publish_change(&node.reader().view().members, own);
     match change {
-        Some(change) => node.change_members(call, change).await.map(drop),
+        Some(change) => node.change_members(ctx, change).await.map(drop),
         None => Ok(()),
     }
 }

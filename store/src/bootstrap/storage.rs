@@ -28,7 +28,7 @@ pub(super) struct MemberStorage {
     /// Holds the member's small files.
     pub(super) files: Arc<dyn WalFs>,
     /// Holds the WAL.
-    pub(super) log: Arc<dyn WalFs>,
+    pub(super) wal: Arc<dyn WalFs>,
     /// The size of a WAL segment. The state is flushed whenever the log has grown by this much, which bounds the replay
     /// at startup. About this much log is also retained for lagging members.
     pub(super) log_bytes: u64,
@@ -67,9 +67,9 @@ impl MemberStorage {
             "opened the data directory"
         );
         disk_monitor::release_ballast_if_full(dir.member());
-        let mut log = RealFs::new(dir.wal());
+        let mut wal = RealFs::new(dir.wal());
         if !config.wal_direct_io {
-            log = log.without_direct_writes();
+            wal = wal.without_direct_writes();
         }
         Ok(Self {
             identity,
@@ -77,7 +77,7 @@ impl MemberStorage {
             boot: dir.boot(),
             boot_ids: dir.boot_ids().clone(),
             files: Arc::new(RealFs::new(dir.member())),
-            log: Arc::new(log),
+            wal: Arc::new(wal),
             log_bytes: DISK_SEGMENT_BYTES,
             dir: Some(dir),
         })
@@ -95,7 +95,7 @@ impl MemberStorage {
                 current: start,
             },
             files: Arc::new(MemoryFs::default()),
-            log: Arc::new(MemoryFs::default()),
+            wal: Arc::new(MemoryFs::default()),
             log_bytes: MEMORY_SEGMENT_BYTES,
             dir: None,
         }

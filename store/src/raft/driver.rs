@@ -50,7 +50,7 @@ pub(super) struct Driver<R: AsyncRuntime> {
     pub(super) core: Arc<Core>,
     pub(super) apply_handle: ApplyHandle,
     pub(super) flush_handle: FlushHandle,
-    pub(super) log: Wal,
+    pub(super) wal: Wal,
     pub(super) exec: Arc<dyn WorkerExecutor>,
     pub(super) flush_log_bytes: u64,
     pub(super) keep_log_bytes: u64,
@@ -136,7 +136,7 @@ pub(super) async fn run_maintenance<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
         }
         driver.core.reader.expire_pages(driver.core.clock.now());
         // Writes report a failed sync through their callbacks, but syncs that the WAL starts itself have none.
-        if let Some(error) = driver.log.failure() {
+        if let Some(error) = driver.wal.failure() {
             driver.core.stop_on_log_error(&error);
             return;
         }
@@ -152,7 +152,7 @@ pub(super) async fn run_maintenance<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
         if requested_flush <= flushed
             && driver.core.write_gate.space.level() != SpaceLevel::Exhausted
             && applied > flushed
-            && driver.log.bytes_since(flushed) > driver.flush_log_bytes
+            && driver.wal.bytes_since(flushed) > driver.flush_log_bytes
         {
             requested_flush = applied;
             if driver.raft.trigger().snapshot().await.is_err() {
@@ -303,8 +303,8 @@ impl<R: AsyncRuntime> Driver<R> {
             SpaceLevel::Sufficient => flushed.min(self.core.log_pins.oldest()),
             SpaceLevel::Low | SpaceLevel::Exhausted => flushed,
         };
-        let first = self.log.last_purged().map_or(0, |id| id.index + 1);
-        let excess = self.log.bytes_since(first.saturating_sub(1));
+        let first = self.wal.last_purged().map_or(0, |id| id.index + 1);
+        let excess = self.wal.bytes_since(first.saturating_sub(1));
         // Only whole files are deleted, so purging more often gains nothing.
         if flushed <= first || excess < self.keep_log_bytes.saturating_mul(2) {
             return None;
@@ -312,7 +312,7 @@ impl<R: AsyncRuntime> Driver<R> {
         let (mut low, mut high) = (first, flushed);
         while low < high {
             let middle = low + (high - low).div_ceil(2);
-            if self.log.bytes_since(middle) >= self.keep_log_bytes {
+            if self.wal.bytes_since(middle) >= self.keep_log_bytes {
                 low = middle
             } else {
                 high = middle - 1
@@ -339,7 +339,7 @@ impl<R: AsyncRuntime> Control for Driver<R> {
             term: metrics.current_term,
             last_index: metrics.last_log_index.unwrap_or(0),
             committed_index: self
-                .log
+                .wal
                 .committed()
                 .map_or(0, |id| id.index)
                 .max(applied_index),
@@ -391,20 +391,20 @@ impl<R: AsyncRuntime> Control for Driver<R> {
     fn shutdown(&self) -> BoxFuture<()> {
         self.stopping.store(true, Ordering::Release);
         let peer_progress = self.peer_progress.clone();
-        let (raft, core, apply_handle, flush_handle, log, exec) = (
+        let (raft, core, apply_handle, flush_handle, wal, exec) = (
             self.raft.clone(),
             self.core.clone(),
             self.apply_handle.clone(),
             self.flush_handle.clone(),
-            self.log.clone(),
+            self.wal.clone(),
             self.exec.clone(),
         );
         Box::pin(async move {
             transfer_before_stop::<R>(&raft, &core).await;
             core.proposals.close(&NodeError::Stopped);
-            if log.is_waiting_for_space() {
+            if wal.is_waiting_for_space() {
                 // Raft may be waiting for the WAL, and the WAL for space that is never freed. Abort that wait first.
-                log.close();
+                wal.close();
             }
             if let Err(error) = raft.shutdown().await {
                 tracing::warn!(%error, "raft did not shut down cleanly");
@@ -416,15 +416,15 @@ impl<R: AsyncRuntime> Control for Driver<R> {
             if !core.is_stopping() {
                 let mut flush = pin!(apply_handle.flush());
                 while R::timeout(TICK_INTERVAL, flush.as_mut()).await.is_err() {
-                    if log.is_waiting_for_space() {
-                        log.close();
+                    if wal.is_waiting_for_space() {
+                        wal.close();
                     }
                 }
             }
             apply_handle.close();
             flush_handle.close();
             peer_progress.close();
-            log.close();
+            wal.close();
             core.hub.close();
             exec.join();
             core.set_stopped();

@@ -34,7 +34,7 @@ const MAX_CONCURRENT_FORWARDS: usize = 16;
 pub(super) struct LocalPeer<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
-    pub(super) log: Wal,
+    pub(super) wal: Wal,
     pub(super) partial_snapshot: PartialSnapshot,
     pub(super) handshaker: Arc<Handshaker>,
 }
@@ -56,14 +56,14 @@ fn ensure_running(core: &Core) -> Result<(), PeerError> {
 }
 
 /// Returns this member's current term.
-fn current_term(log: &Wal) -> u64 {
-    log.vote().map_or(0, |vote| vote.term)
+fn current_term(wal: &Wal) -> u64 {
+    wal.vote().map_or(0, |vote| vote.term)
 }
 
-fn recipient(core: &Core, log: &Wal) -> wire::Recipient {
+fn recipient(core: &Core, wal: &Wal) -> wire::Recipient {
     wire::Recipient {
         member: core.member_id,
-        term: current_term(log),
+        term: current_term(wal),
         max_feature_level: core.max_feature_level,
     }
 }
@@ -93,7 +93,7 @@ fn force_step_down(response: &mut AppendResponse, member: u64) {
 }
 
 /// Returns whether a leader that is not deposed sent an entry that differs from the locally applied one.
-fn diverges(core: &Core, log: &Wal, request: &AppendRequest) -> bool {
+fn diverges(core: &Core, wal: &Wal, request: &AppendRequest) -> bool {
     let entries = request.entries.iter().map(|entry| &entry.id);
     let applied = core.applied_index();
     let mut ids = std::iter::once(&request.prev_log_id)
@@ -107,7 +107,7 @@ fn diverges(core: &Core, log: &Wal, request: &AppendRequest) -> bool {
     }
     let term = request.vote.map_or(0, |vote| vote.term);
     let view = core.reader.view();
-    term >= current_term(log)
+    term >= current_term(wal)
         && ids.any(|id| {
             let id = holdfast_state::LogId {
                 term: id.term,
@@ -119,14 +119,14 @@ fn diverges(core: &Core, log: &Wal, request: &AppendRequest) -> bool {
 
 /// Returns the leader's commit ID, or the last entry sent if that is older: a leader may have committed more than it
 /// has sent. openraft compares log IDs by term first, and might otherwise read entries that are not in the log.
-fn clamp_leader_commit(log: &Wal, request: &AppendRequest) -> Option<LogId> {
+fn clamp_leader_commit(wal: &Wal, request: &AppendRequest) -> Option<LogId> {
     let committed = request.leader_commit?;
     let last = request
         .entries
         .last()
         .map_or(request.prev_log_id, |entry| entry.id);
     let reaches_commit = |id: LogId| committed.index <= id.index;
-    if last.is_some_and(reaches_commit) || committed.index <= log.last().map_or(0, |id| id.index) {
+    if last.is_some_and(reaches_commit) || committed.index <= wal.last().map_or(0, |id| id.index) {
         return Some(committed);
     }
     last
@@ -143,7 +143,7 @@ impl<R: AsyncRuntime> LocalPeer<R> {
             return Err(PeerError::Rejected(reason));
         }
         let (term, last) = self.log_position();
-        let local_vote = self.log.vote().unwrap_or_default();
+        let local_vote = self.wal.vote().unwrap_or_default();
         // The vote alone is not proof: after a restart, a former leader may lack entries committed since its last sync.
         let is_leader = self.core.is_leader()
             && local_vote.committed
@@ -175,11 +175,11 @@ impl<R: AsyncRuntime> LocalPeer<R> {
 
 impl<R: AsyncRuntime> LocalMember for LocalPeer<R> {
     fn log_position(&self) -> (u64, (u64, u64)) {
-        let term = current_term(&self.log);
+        let term = current_term(&self.wal);
         // A newly installed snapshot may be ahead of the log.
         let ids = [
-            self.log.last(),
-            self.log.last_purged(),
+            self.wal.last(),
+            self.wal.last_purged(),
             self.core.applied().0,
         ];
         let last = ids.into_iter().flatten().max().unwrap_or_default();
@@ -194,7 +194,7 @@ impl<R: AsyncRuntime> LocalMember for LocalPeer<R> {
         if membership::is_needed_for_quorum::<R>(&self.raft, &self.core, member, &view.members) {
             return MembershipStatus::NeededForQuorum;
         }
-        match self.log.vote() {
+        match self.wal.vote() {
             Some(vote) if vote.committed && vote.voted_for == Some(member) => {
                 MembershipStatus::Leading(vote.term)
             }
@@ -246,21 +246,21 @@ impl<R: AsyncRuntime> Peer for LocalPeer<R> {
         &self,
         requests: RequestStream<AppendRequest>,
     ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
-        let (core, log) = (self.core.clone(), self.log.clone());
+        let (core, wal) = (self.core.clone(), self.wal.clone());
         let is_contested = Arc::new(AtomicBool::new(false));
         let contested = is_contested.clone();
         // An invalid request ends the stream. The sender opens a new one, and logs repeated failures.
         let requests = requests
             .map(move |mut request| {
-                if diverges(&core, &log, &request) {
+                if diverges(&core, &wal, &request) {
                     core.report_divergence();
                     return None;
                 }
-                if has_conflicting_leader(log.vote(), request.vote) {
+                if has_conflicting_leader(wal.vote(), request.vote) {
                     contested.store(true, Ordering::Relaxed);
                 }
-                request.leader_commit = clamp_leader_commit(&log, &request);
-                wire::raft_append_request::<R>(request, recipient(&core, &log))
+                request.leader_commit = clamp_leader_commit(&wal, &request);
+                wire::raft_append_request::<R>(request, recipient(&core, &wal))
                     .inspect_err(|error| {
                         tracing::warn!(%error, "a peer sent an invalid request");
                     })
@@ -286,11 +286,11 @@ impl<R: AsyncRuntime> Peer for LocalPeer<R> {
     }
 
     fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
-        let (raft, core, log) = (self.raft.clone(), self.core.clone(), self.log.clone());
+        let (raft, core, wal) = (self.raft.clone(), self.core.clone(), self.wal.clone());
         Box::pin(async move {
             let is_pre_vote = request.is_pre_vote;
             let request =
-                wire::raft_vote_request::<R>(request, recipient(&core, &log)).map_err(rejected)?;
+                wire::raft_vote_request::<R>(request, recipient(&core, &wal)).map_err(rejected)?;
             let response = if is_pre_vote {
                 raft.pre_vote(request).await
             } else {
@@ -306,9 +306,9 @@ impl<R: AsyncRuntime> Peer for LocalPeer<R> {
         &self,
         request: TransferLeaderRequest,
     ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
-        let (raft, core, log) = (self.raft.clone(), self.core.clone(), self.log.clone());
+        let (raft, core, wal) = (self.raft.clone(), self.core.clone(), self.wal.clone());
         Box::pin(async move {
-            let request = wire::raft_transfer_request::<R>(request, recipient(&core, &log))
+            let request = wire::raft_transfer_request::<R>(request, recipient(&core, &wal))
                 .map_err(rejected)?;
             let response = raft
                 .handle_transfer_leader(request)

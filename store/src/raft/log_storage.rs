@@ -23,7 +23,7 @@ const MAX_READ_BYTES: usize = 4 << 20;
 
 /// The write side of the log.
 pub(crate) struct LogStorage {
-    log: Wal,
+    wal: Wal,
     /// Notified after each sync. `None` in openraft's storage test suite.
     core: Option<Arc<Core>>,
 }
@@ -31,13 +31,13 @@ pub(crate) struct LogStorage {
 /// The read side of the log.
 #[derive(Clone)]
 pub(crate) struct LogReader {
-    log: Wal,
+    wal: Wal,
 }
 
 impl LogStorage {
-    /// Wraps `log` for openraft.
-    pub(crate) fn new(log: Wal, core: Option<Arc<Core>>) -> Self {
-        Self { log, core }
+    /// Wraps `wal` for openraft.
+    pub(crate) fn new(wal: Wal, core: Option<Arc<Core>>) -> Self {
+        Self { wal, core }
     }
 
     /// Submits a change to the WAL, and waits until it is durable.
@@ -47,7 +47,7 @@ impl LogStorage {
     ) -> Result<(), io::Error> {
         let (done, synced) = oneshot::channel();
         // A closed channel means that openraft has stopped waiting.
-        change(&self.log, Box::new(move |result| drop(done.send(result))));
+        change(&self.wal, Box::new(move |result| drop(done.send(result))));
         synced
             .await
             .unwrap_or_else(|_| Err(io::Error::other("the WAL writer has stopped")))
@@ -65,7 +65,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     ) -> Result<Vec<RaftEntry>, io::Error> {
         let (start, end) = self.bounds(&range);
         let entries = self
-            .log
+            .wal
             .entries(start..end, usize::MAX)
             .map_err(read_error)?;
         Ok(entries.into_iter().map(raft_entry).collect())
@@ -79,15 +79,15 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         B: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = self.bounds(&range);
-        let log = self.log.clone();
+        let wal = self.wal.clone();
         // The replay after a restart can be long, so read it in chunks.
         let chunks = stream::unfold(start, move |next| {
-            let log = log.clone();
+            let wal = wal.clone();
             async move {
                 if next >= end {
                     return None;
                 }
-                match log.entries(next..end, MAX_READ_BYTES) {
+                match wal.entries(next..end, MAX_READ_BYTES) {
                     Ok(entries) if entries.is_empty() => {
                         let missing = io::Error::other(format!("log entry {next} is missing"));
                         Some((vec![Err(missing)], end))
@@ -110,7 +110,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
     }
 
     async fn read_vote(&mut self) -> Result<Option<VoteOf<Types<R>>>, io::Error> {
-        Ok(self.log.vote().and_then(raft_vote))
+        Ok(self.wal.vote().and_then(raft_vote))
     }
 
     async fn limited_get_log_entries(
@@ -118,7 +118,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let entries = match self.log.entries(start..end, MAX_READ_BYTES) {
+        let entries = match self.wal.entries(start..end, MAX_READ_BYTES) {
             // Only replication reads here. A task that openraft has replaced or is closing may still request entries
             // that have been purged or truncated. An error would stop this member, whereas an empty result sends a
             // heartbeat.
@@ -132,7 +132,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
 impl LogReader {
     /// Returns the intersection of `range` with the log, as a half-open range.
     fn bounds<B: RangeBounds<u64>>(&self, range: &B) -> (u64, u64) {
-        let available = self.log.range();
+        let available = self.wal.range();
         let start = match range.start_bound() {
             Bound::Included(&start) => start,
             Bound::Excluded(&before) => before + 1,
@@ -152,16 +152,16 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types<R>>, io::Error> {
-        let last_purged_log_id = self.log.last_purged().map(raft_id);
+        let last_purged_log_id = self.wal.last_purged().map(raft_id);
         Ok(LogState {
             last_purged_log_id,
-            last_log_id: self.log.last().map(raft_id).or(last_purged_log_id),
+            last_log_id: self.wal.last().map(raft_id).or(last_purged_log_id),
         })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
         LogReader {
-            log: self.log.clone(),
+            wal: self.wal.clone(),
         }
     }
 
@@ -170,7 +170,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             return Ok(());
         }
         let vote = store_vote(vote);
-        self.write_and_sync(|log, done| log.save_vote(vote, done))
+        self.write_and_sync(|wal, done| wal.save_vote(vote, done))
             .await
     }
 
@@ -179,13 +179,13 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         committed: Option<LogIdOf<Types<R>>>,
     ) -> Result<(), io::Error> {
         if let Some(committed) = committed {
-            self.log.save_committed(store_id(&committed));
+            self.wal.save_committed(store_id(&committed));
         }
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<Types<R>>>, io::Error> {
-        Ok(self.log.committed().map(raft_id))
+        Ok(self.wal.committed().map(raft_id))
     }
 
     async fn append<I>(
@@ -213,14 +213,14 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
                 callback.io_completed(result);
             }
         };
-        self.log.append(entries, Box::new(done));
+        self.wal.append(entries, Box::new(done));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<Types<R>>>) -> Result<(), io::Error> {
         let last = last.as_ref().map(store_id);
         // openraft may pass an entry at or after the end of the log, which leaves nothing to truncate.
-        if last.is_some_and(|last| last.index + 1 >= self.log.range().end) {
+        if last.is_some_and(|last| last.index + 1 >= self.wal.range().end) {
             return Ok(());
         }
         let is_applied = |core: &Arc<Core>| {
@@ -233,12 +233,12 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             core.quarantine(reason.to_owned());
             return Err(io::Error::other(reason));
         }
-        self.write_and_sync(|log, done| log.truncate_after(last, done))
+        self.write_and_sync(|wal, done| wal.truncate_after(last, done))
             .await
     }
 
     async fn purge(&mut self, upto: LogIdOf<Types<R>>) -> Result<(), io::Error> {
-        self.write_and_sync(|log, done| log.purge(store_id(&upto), done))
+        self.write_and_sync(|wal, done| wal.purge(store_id(&upto), done))
             .await
     }
 }
@@ -266,8 +266,8 @@ mod tests {
 
     fn open() -> (LogStorage, Worker, Arc<Core>) {
         let (_, core) = test_node::node(crate::storage::write_gate::WriteGate::default());
-        let (log, worker, _) = Wal::open(Arc::new(SimFs::new(1)), WalOptions::new(1, 1)).unwrap();
-        (LogStorage::new(log, Some(core.clone())), worker, core)
+        let (wal, worker, _) = Wal::open(Arc::new(SimFs::new(1)), WalOptions::new(1, 1)).unwrap();
+        (LogStorage::new(wal, Some(core.clone())), worker, core)
     }
 
     #[test]
@@ -282,7 +282,7 @@ mod tests {
         let mut flushed = std::pin::pin!(flushed);
         assert!(flushed.as_mut().now_or_never().is_none());
         worker.run_once();
-        assert_eq!(storage.log.synced_index(), Some(0));
+        assert_eq!(storage.wal.synced_index(), Some(0));
         assert!(matches!(flushed.now_or_never(), Some(Ok(Ok(())))));
     }
 
@@ -290,14 +290,14 @@ mod tests {
     fn an_entry_that_is_applied_is_never_removed() {
         let (mut storage, mut worker, core) = open();
         let entries = (0..3).map(entry).collect();
-        storage.log.append(entries, Box::new(Result::unwrap));
+        storage.wal.append(entries, Box::new(Result::unwrap));
         worker.run_once();
         core.set_applied(Some(entry(1).id), &StoredMembership::default());
         RaftLogStorage::<Config>::truncate_after(&mut storage, Some(raft_id(entry(0).id)))
             .now_or_never()
             .expect("the error is returned immediately")
             .unwrap_err();
-        assert_eq!(storage.log.range().end, 3, "the log is unchanged");
+        assert_eq!(storage.wal.range().end, 3, "the log is unchanged");
         assert!(core.is_stopping());
     }
 }

@@ -23,7 +23,7 @@ use super::state_machine::SnapshotHandle;
 use super::types::Types;
 use super::{snapshot_sender, wire};
 use crate::storage::peer_progress::PeerProgressStore;
-use crate::transport::{Peer as Link, PeerError, Transport};
+use crate::transport::{Peer as PeerLink, PeerError, Transport};
 
 /// The minimum timeout for opening a stream or transferring leadership, even if the heartbeat timeout is shorter.
 const MIN_RPC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -56,7 +56,7 @@ pub(super) struct Peer {
     connectivity: Arc<Connectivity>,
     to: u64,
     /// The link for streams, created when the first one is opened.
-    stream_link: Option<Arc<dyn Link>>,
+    stream_link: Option<Arc<dyn PeerLink>>,
     snapshot_backoff: Duration,
 }
 
@@ -92,7 +92,7 @@ fn timed_out<R: AsyncRuntime>() -> RPCError<Types<R>> {
 }
 
 impl Peer {
-    fn stream_link(&mut self) -> &Arc<dyn Link> {
+    fn stream_link(&mut self) -> &Arc<dyn PeerLink> {
         self.stream_link
             .get_or_insert_with(|| self.transport.link(self.to, "log"))
     }

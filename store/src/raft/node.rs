@@ -17,7 +17,7 @@ use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, AlarmType, LeaseGrantRequest, LeaseGrantResponse, RangeRequest, ResponseHeader,
 };
-use holdfast_state::auth::{Access, Caller as AuthCaller};
+use holdfast_state::auth::{Access, Caller as ResolvedCaller};
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{Auth, CommandResponse, Reader, StateEngine, View};
 
@@ -83,8 +83,8 @@ impl RequestContext {
     }
 }
 
-fn denied(denial: AuthError) -> NodeError {
-    NodeError::Rejected(denial.into())
+fn denied(auth_error: AuthError) -> NodeError {
+    NodeError::Rejected(auth_error.into())
 }
 
 /// The Raft operations that a node needs, independent of the runtime.
@@ -139,7 +139,7 @@ impl Node {
         caller: &'a Caller,
         access: Access<'_>,
         auth: &Auth,
-    ) -> Result<AuthCaller<'a>, AuthError> {
+    ) -> Result<ResolvedCaller<'a>, AuthError> {
         let core = &self.inner.core;
         let resolved = caller.resolve(auth, || core.clock.now())?;
         auth.authorize(resolved, access, core.reader.leases())?;
@@ -151,13 +151,13 @@ impl Node {
         &self,
         ctx: &'a RequestContext,
         access: Access<'_>,
-    ) -> Result<AuthCaller<'a>, NodeError> {
+    ) -> Result<ResolvedCaller<'a>, NodeError> {
         let result = self.authorize_local(&ctx.caller, access, &self.reader().view().auth);
         match result {
             Ok(resolved) => Ok(resolved),
             // The permission may have been granted too recently for this member to have applied it.
-            Err(denial) => {
-                let result = Box::pin(self.reauthorize(ctx, access, denial)).await;
+            Err(auth_error) => {
+                let result = Box::pin(self.reauthorize(ctx, access, auth_error)).await;
                 result.map(|(resolved, _)| resolved)
             }
         }
@@ -177,11 +177,11 @@ impl Node {
         let view = self.reader().view();
         match self.authorize_local(&ctx.caller, access, &view.auth) {
             Ok(_) => Ok(view),
-            Err(denial) if is_serializable => {
-                let result = Box::pin(self.reauthorize(ctx, access, denial)).await;
+            Err(auth_error) if is_serializable => {
+                let result = Box::pin(self.reauthorize(ctx, access, auth_error)).await;
                 result.map(|(_, view)| view)
             }
-            Err(denial) => Err(denied(denial)),
+            Err(auth_error) => Err(denied(auth_error)),
         }
     }
 
@@ -191,7 +191,7 @@ impl Node {
         ctx: &'a RequestContext,
         access: Access<'_>,
         first: AuthError,
-    ) -> Result<(AuthCaller<'a>, Arc<View>), NodeError> {
+    ) -> Result<(ResolvedCaller<'a>, Arc<View>), NodeError> {
         if self.read_barrier(ctx).await.is_err() {
             return Err(denied(first));
         }
@@ -285,7 +285,7 @@ impl Node {
             alarm: AlarmType::Nospace as i32,
         });
         let ctx = RequestContext::new(timeout);
-        let raised = self.submit(&ctx, AuthCaller::Node, alarm, None).await;
+        let raised = self.submit(&ctx, ResolvedCaller::Node, alarm, None).await;
         tracing::warn!(
             size_bytes = quota.size(),
             size_in_use_bytes = quota.size_in_use(),
@@ -300,15 +300,15 @@ impl Node {
     async fn submit(
         &self,
         ctx: &RequestContext,
-        sender: AuthCaller<'_>,
+        sender: ResolvedCaller<'_>,
         mut op: Op,
         reservation: Option<QuotaReservation>,
     ) -> Result<CommandResponse, NodeError> {
         let core = &self.inner.core;
         feature_level::check(core, &mut op)?;
         let (user, auth_revision) = match sender {
-            AuthCaller::Node => (ctx.author.as_str(), 0),
-            AuthCaller::Client { user, revision } => (user, revision),
+            ResolvedCaller::Node => (ctx.author.as_str(), 0),
+            ResolvedCaller::Client { user, revision } => (user, revision),
         };
         let command = Command {
             member_id: core.member_id,

@@ -35,14 +35,14 @@ pub enum Reconciliation {
 }
 
 /// Compares the state machine's position with the log.
-pub(super) fn check(machine: &StateMachine, log: &Wal) -> Result<Reconciliation, StartError> {
+pub(super) fn check(machine: &StateMachine, wal: &Wal) -> Result<Reconciliation, StartError> {
     let state = StatePosition {
         applied: machine.applied(),
         installed: holdfast_state::engine::meta::installed(&*machine.reader().engine())?,
     };
-    let purged = log.last_purged().map_or(0, |id| id.index);
-    let last = log.last().map_or(0, |id| id.index);
-    compare(state, purged, last, |id| contains(log, id))
+    let purged = wal.last_purged().map_or(0, |id| id.index);
+    let last = wal.last().map_or(0, |id| id.index);
+    compare(state, purged, last, |id| contains(wal, id))
 }
 
 /// The position of a state machine in the log.
@@ -93,28 +93,28 @@ pub fn compare(
     })
 }
 
-fn contains(log: &Wal, id: LogId) -> Result<bool, StartError> {
-    let entries = log.entries(id.index..id.index + 1, usize::MAX)?;
+fn contains(wal: &Wal, id: LogId) -> Result<bool, StartError> {
+    let entries = wal.entries(id.index..id.index + 1, usize::MAX)?;
     Ok(entries.first().is_some_and(|entry| entry.id == id))
 }
 
 impl Reconciliation {
     /// Durably resets the log if required. The WAL worker must be running.
-    pub(super) async fn execute(self, log: &Wal) -> Result<(), StartError> {
+    pub(super) async fn execute(self, wal: &Wal) -> Result<(), StartError> {
         let Self::ResetLogAfter(entry) = self else {
             return Ok(());
         };
         tracing::info!(
             applied_index = entry.index,
-            last_index = log.last().map_or(0, |id| id.index),
+            last_index = wal.last().map_or(0, |id| id.index),
             "the log does not match the last installed snapshot; resetting it to continue after the snapshot"
         );
-        let storage = LogStorage::new(log.clone(), None);
+        let storage = LogStorage::new(wal.clone(), None);
         // After a crash between the two steps, the next start repeats both.
-        let truncated = storage.write_and_sync(|log, done| log.truncate_after(None, done));
+        let truncated = storage.write_and_sync(|wal, done| wal.truncate_after(None, done));
         truncated.await?;
         storage
-            .write_and_sync(|log, done| log.purge(entry, done))
+            .write_and_sync(|wal, done| wal.purge(entry, done))
             .await?;
         Ok(())
     }
@@ -147,17 +147,17 @@ mod tests {
     };
 
     /// Creates a log with the given entries, optionally purged up to one of them.
-    fn log(ids: &[(u64, u64)], purged: Option<(u64, u64)>) -> (SimFs, Wal, Worker) {
+    fn wal_with(ids: &[(u64, u64)], purged: Option<(u64, u64)>) -> (SimFs, Wal, Worker) {
         let disk = SimFs::new(1);
-        let (log, mut worker, _) = open(&disk);
-        log.save_vote(VOTE, Box::new(|done| done.unwrap()));
+        let (wal, mut worker, _) = open(&disk);
+        wal.save_vote(VOTE, Box::new(|done| done.unwrap()));
         let entries = ids.iter().map(|&(term, index)| entry(term, index));
-        log.append(entries.collect(), Box::new(|done| done.unwrap()));
+        wal.append(entries.collect(), Box::new(|done| done.unwrap()));
         if let Some((term, index)) = purged {
-            log.purge(LogId { term, index }, Box::new(|done| done.unwrap()));
+            wal.purge(LogId { term, index }, Box::new(|done| done.unwrap()));
         }
         worker.run_once();
-        (disk, log, worker)
+        (disk, wal, worker)
     }
 
     fn open(disk: &SimFs) -> (Wal, Worker, holdfast_state::wal::Recovered) {
@@ -189,11 +189,11 @@ mod tests {
     }
 
     /// Asserts that the log is reset and is then consistent with the state, even after a crash at any point.
-    fn assert_log_is_reset(machine: &StateMachine, (disk, log, mut worker): (SimFs, Wal, Worker)) {
+    fn assert_log_is_reset(machine: &StateMachine, (disk, wal, mut worker): (SimFs, Wal, Worker)) {
         let expected = machine.applied().unwrap();
-        let reconciliation = check(machine, &log).unwrap();
+        let reconciliation = check(machine, &wal).unwrap();
         assert_eq!(reconciliation, Reconciliation::ResetLogAfter(expected));
-        let mut executing = Box::pin(reconciliation.execute(&log));
+        let mut executing = Box::pin(reconciliation.execute(&wal));
         while (&mut executing).now_or_never().is_none() {
             worker.run_once();
             let (crashed, _, _) = open(&disk);
@@ -204,61 +204,61 @@ mod tests {
             );
         }
         drop(executing);
-        for log in [log, open(&disk).0] {
-            assert_eq!(check(machine, &log).unwrap(), Reconciliation::Consistent);
+        for wal in [wal, open(&disk).0] {
+            assert_eq!(check(machine, &wal).unwrap(), Reconciliation::Consistent);
             assert_eq!(
-                (log.last(), log.last_purged()),
+                (wal.last(), wal.last_purged()),
                 (Some(expected), Some(expected))
             );
-            assert_eq!(log.vote(), Some(VOTE));
-            assert!(log.range().is_empty());
+            assert_eq!(wal.vote(), Some(VOTE));
+            assert!(wal.range().is_empty());
         }
-        let (log, mut worker, _) = open(&disk);
-        log.append(
+        let (wal, mut worker, _) = open(&disk);
+        wal.append(
             vec![entry(8, expected.index + 1)],
             Box::new(|done| done.unwrap()),
         );
         worker.run_once();
-        assert_eq!(check(machine, &log).unwrap(), Reconciliation::Consistent);
+        assert_eq!(check(machine, &wal).unwrap(), Reconciliation::Consistent);
     }
 
     #[test]
     fn a_log_that_ends_before_the_installed_state_is_emptied() {
         let machine = installed_at(&[(5, 100)]);
-        assert_log_is_reset(&machine, log(&[(1, 1), (1, 2)], None));
-        assert_log_is_reset(&machine, log(&[(1, 1), (1, 2), (1, 3)], Some((1, 2))));
-        assert_log_is_reset(&machine, log(&[], None));
+        assert_log_is_reset(&machine, wal_with(&[(1, 1), (1, 2)], None));
+        assert_log_is_reset(&machine, wal_with(&[(1, 1), (1, 2), (1, 3)], Some((1, 2))));
+        assert_log_is_reset(&machine, wal_with(&[], None));
     }
 
     #[test]
     fn a_log_that_ends_in_a_later_term_than_the_installed_state_is_emptied() {
         let machine = installed_at(&[(5, 100)]);
-        assert_log_is_reset(&machine, log(&[(1, 1), (7, 2)], None));
+        assert_log_is_reset(&machine, wal_with(&[(1, 1), (7, 2)], None));
     }
 
     #[test]
     fn a_log_with_another_entry_at_the_end_of_the_installed_state_is_emptied() {
         let machine = installed_at(&[(5, 3)]);
         for term in [4, 7] {
-            assert_log_is_reset(&machine, log(&[(1, 1), (1, 2), (term, 3)], None));
+            assert_log_is_reset(&machine, wal_with(&[(1, 1), (1, 2), (term, 3)], None));
             let longer = [(1, 1), (1, 2), (term, 3), (term, 4), (term, 5)];
-            assert_log_is_reset(&machine, log(&longer, Some((1, 1))));
+            assert_log_is_reset(&machine, wal_with(&longer, Some((1, 1))));
         }
     }
 
     #[test]
     fn a_log_that_contains_the_last_entry_of_the_state_is_kept() {
         for machine in [installed_at(&[(5, 3)]), applied(&[(1, 1), (1, 2), (5, 3)])] {
-            for (_, log, _worker) in [
-                log(&[(1, 1), (1, 2), (5, 3)], None),
-                log(&[(1, 1), (1, 2), (5, 3), (7, 4)], None),
-                log(&[(1, 1), (1, 2), (5, 3), (7, 4)], Some((5, 3))),
-                log(&[(1, 1), (1, 2), (5, 3)], Some((5, 3))),
+            for (_, wal, _worker) in [
+                wal_with(&[(1, 1), (1, 2), (5, 3)], None),
+                wal_with(&[(1, 1), (1, 2), (5, 3), (7, 4)], None),
+                wal_with(&[(1, 1), (1, 2), (5, 3), (7, 4)], Some((5, 3))),
+                wal_with(&[(1, 1), (1, 2), (5, 3)], Some((5, 3))),
             ] {
-                assert_eq!(check(&machine, &log).unwrap(), Reconciliation::Consistent);
+                assert_eq!(check(&machine, &wal).unwrap(), Reconciliation::Consistent);
             }
         }
-        let (_, fresh, _worker) = log(&[], None);
+        let (_, fresh, _worker) = wal_with(&[], None);
         assert_eq!(
             check(&applied(&[]), &fresh).unwrap(),
             Reconciliation::Consistent
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_lost_or_stale_log_is_rejected() {
-        let (_, short, _worker) = log(&[(1, 1), (1, 2)], None);
+        let (_, short, _worker) = wal_with(&[(1, 1), (1, 2)], None);
         for machine in [
             applied(&[(1, 1), (1, 2), (1, 3)]),
             // Entries applied after the snapshot must have been in the log.
@@ -279,13 +279,13 @@ mod tests {
                 "{error}"
             );
         }
-        let (_, other, _worker) = log(&[(1, 1), (2, 2), (2, 3)], None);
+        let (_, other, _worker) = wal_with(&[(1, 1), (2, 2), (2, 3)], None);
         let error = check(&applied(&[(1, 1), (1, 2)]), &other).unwrap_err();
         assert!(
             matches!(error, StartError::LogMismatch { applied: 2 }),
             "{error}"
         );
-        let (_, purged, _worker) = log(&[(1, 1), (1, 2), (1, 3)], Some((1, 2)));
+        let (_, purged, _worker) = wal_with(&[(1, 1), (1, 2), (1, 3)], Some((1, 2)));
         for machine in [applied(&[]), applied(&[(1, 1)]), installed_at(&[(1, 1)])] {
             let error = check(&machine, &purged).unwrap_err();
             assert!(

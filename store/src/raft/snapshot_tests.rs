@@ -45,7 +45,7 @@ type Snapshot = SnapshotOf<Types<Runtime>, SnapshotHandle>;
 struct Member {
     core: Arc<Core>,
     machine: StateMachineAdapter,
-    log: Wal,
+    wal: Wal,
     apply_handle: ApplyHandle,
     flush_handle: FlushHandle,
     exec: ThreadExecutor,
@@ -55,13 +55,13 @@ struct Member {
 
 impl Member {
     async fn open(dir: &Path) -> Self {
-        let wal = dir.join("wal");
-        std::fs::create_dir_all(&wal).unwrap();
+        let wal_dir = dir.join("wal");
+        std::fs::create_dir_all(&wal_dir).unwrap();
         let options = WalOptions {
             segment_bytes: 1 << 16,
             ..WalOptions::new(1, 1)
         };
-        let (log, worker, _) = Wal::open(Arc::new(RealFs::new(wal)), options).unwrap();
+        let (wal, worker, _) = Wal::open(Arc::new(RealFs::new(wal_dir)), options).unwrap();
         let db_dirs = Arc::new(DbDirs::open(dir).unwrap());
         let current = db_dirs.current().unwrap();
         let (any, closed) = OpenEnginesGuard::new();
@@ -77,7 +77,7 @@ impl Member {
         };
         let (databases, engine) = Databases::open(db_dirs, &current, 0, Box::new(open)).unwrap();
         let machine = StateMachine::open(engine, Options::default()).unwrap();
-        let reconciliation = reconcile::check(&machine, &log).unwrap();
+        let reconciliation = reconcile::check(&machine, &wal).unwrap();
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let (hub, hub_worker, catch_up) = Hub::new(
             machine.reader(),
@@ -105,7 +105,7 @@ impl Member {
         let (flush, flush_handle) = FlushWorker::new(core.clone());
         let exec = ThreadExecutor::default();
         exec.start("wal", Box::new(LogWork(worker)));
-        reconciliation.execute(&log).await.unwrap();
+        reconciliation.execute(&wal).await.unwrap();
         exec.start("apply", Box::new(apply));
         exec.start("flush", Box::new(flush));
         exec.start("hub", Box::new(hub_worker));
@@ -114,12 +114,12 @@ impl Member {
             core.clone(),
             apply_handle.clone(),
             flush_handle.clone(),
-            Some(log.clone()),
+            Some(wal.clone()),
         );
         Self {
             core,
             machine,
-            log,
+            wal,
             apply_handle,
             flush_handle,
             exec,
@@ -132,7 +132,7 @@ impl Member {
     async fn kill(self) {
         self.apply_handle.close();
         self.flush_handle.close();
-        self.log.close();
+        self.wal.close();
         self.core.hub.close();
         self.exec.join();
         let closed = self.closed;
@@ -141,7 +141,7 @@ impl Member {
             self.machine,
             self.apply_handle,
             self.flush_handle,
-            self.log,
+            self.wal,
         ));
         let closed = tokio::time::timeout(Duration::from_secs(20), closed).await;
         assert!(closed.expect("the database is closed").is_err());
@@ -150,8 +150,8 @@ impl Member {
     /// Appends and applies entries with one put each.
     async fn apply(&mut self, indexes: std::ops::RangeInclusive<u64>) {
         let entries: Vec<Entry> = indexes.map(entry).collect();
-        let storage = LogStorage::new(self.log.clone(), None);
-        let logged = storage.write_and_sync(|log, done| log.append(entries.clone(), done));
+        let storage = LogStorage::new(self.wal.clone(), None);
+        let logged = storage.write_and_sync(|wal, done| wal.append(entries.clone(), done));
         logged.await.unwrap();
         let entries = entries
             .into_iter()
@@ -292,14 +292,14 @@ async fn an_installed_snapshot_is_visible_immediately_and_after_a_restart() {
     drop(old);
     let is_gone = || !two.path().join("db").exists();
     wait_until("the old database is not removed", is_gone).await;
-    assert_eq!(member.log.last(), Some(entry(10).id));
+    assert_eq!(member.wal.last(), Some(entry(10).id));
     member.kill().await;
 
     // It was killed before Raft purged the log.
     let mut member = Member::open(two.path()).await;
     let expected = Reconciliation::ResetLogAfter(entry(60).id);
     assert_eq!(member.reconciliation, expected);
-    assert_eq!(member.log.last(), Some(entry(60).id));
+    assert_eq!(member.wal.last(), Some(entry(60).id));
     assert_eq!(member.keys(), 60);
     assert_eq!(member.current().await.unwrap().meta, meta);
     member.apply(61..=70).await;

@@ -91,9 +91,9 @@ pub struct NodeOptions {
     /// The state machine.
     pub machine: StateMachine,
     /// The Raft log.
-    pub log: Wal,
+    pub wal: Wal,
     /// The WAL's writer.
-    pub log_worker: Worker,
+    pub wal_worker: Worker,
     /// The watch hub, which receives the events.
     pub hub: Hub,
     /// Stages and installs snapshots.
@@ -150,12 +150,12 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     cancelled: &AtomicBool,
     cleanup: &mut Cleanup,
 ) -> Result<Node, StartError> {
-    let reconciliation = reconcile::check(&options.machine, &options.log)?;
-    let voted = options.log.vote().map_or(0, |vote| vote.term);
+    let reconciliation = reconcile::check(&options.machine, &options.wal)?;
+    let voted = options.wal.vote().map_or(0, |vote| vote.term);
     if voted > LogId::MAX_VALUE {
         return Err(StartError::InvalidTerm(voted));
     }
-    let log = options.log.clone();
+    let wal = options.wal.clone();
     let core = Core::new(CoreParts {
         cluster_id: options.cluster_id,
         member_id: options.member_id,
@@ -179,25 +179,25 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     let (apply, apply_handle) = ApplyWorker::new(options.machine, core.clone());
     let (flush, flush_handle) = FlushWorker::new(core.clone());
     *cleanup = Cleanup::Workers(Box::new({
-        let (core, apply_handle, flush_handle, peer_progress, log) = (
+        let (core, apply_handle, flush_handle, peer_progress, wal) = (
             core.clone(),
             apply_handle.clone(),
             flush_handle.clone(),
             peer_progress.clone(),
-            log.clone(),
+            wal.clone(),
         );
         move || {
             core.gc.close();
             apply_handle.close();
             flush_handle.close();
             peer_progress.close();
-            log.close();
+            wal.close();
         }
     }));
     options
         .exec
-        .start("wal", Box::new(LogWork(options.log_worker)));
-    reconciliation.execute(&log).await?;
+        .start("wal", Box::new(LogWork(options.wal_worker)));
+    reconciliation.execute(&wal).await?;
     options.exec.start("apply", Box::new(apply));
     options.exec.start("flush", Box::new(flush));
     let progress_worker = PeerProgressWorker(peer_progress.clone());
@@ -234,12 +234,12 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
             reader: core.reader.clone(),
             connectivity: core.connectivity.clone(),
         },
-        LogStorage::new(log.clone(), Some(core.clone())),
+        LogStorage::new(wal.clone(), Some(core.clone())),
         StateMachineAdapter::new(
             core.clone(),
             apply_handle.clone(),
             flush_handle.clone(),
-            Some(log.clone()),
+            Some(wal.clone()),
         ),
     )
     .await
@@ -248,7 +248,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     options.inbound.open(Arc::new(LocalPeer::<R> {
         raft: raft.clone(),
         core: core.clone(),
-        log: log.clone(),
+        wal: wal.clone(),
         partial_snapshot: PartialSnapshot::default(),
         handshaker: options.handshaker.clone(),
     }));
@@ -259,7 +259,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         core: core.clone(),
         apply_handle,
         flush_handle,
-        log,
+        wal,
         exec: options.exec,
         flush_log_bytes: options.flush_log_bytes,
         keep_log_bytes: options.keep_log_bytes,

@@ -79,7 +79,7 @@ pub(crate) struct StateMachineAdapter {
     flush_handle: FlushHandle,
     /// Entries are applied only after this log has synced them, so that the state on disk is never ahead of the log.
     /// `None` in openraft's storage test suite, which applies entries that it never appended.
-    log: Option<Wal>,
+    wal: Option<Wal>,
 }
 
 /// Builds a snapshot by flushing the state and returning its metadata.
@@ -94,13 +94,13 @@ impl StateMachineAdapter {
         core: Arc<Core>,
         apply_handle: ApplyHandle,
         flush_handle: FlushHandle,
-        log: Option<Wal>,
+        wal: Option<Wal>,
     ) -> Self {
         Self {
             core,
             apply_handle,
             flush_handle,
-            log,
+            wal,
         }
     }
 
@@ -109,10 +109,10 @@ impl StateMachineAdapter {
         let Some(last) = entries.last().map(|entry| entry.id.index) else {
             return Ok(());
         };
-        if let Some(log) = &self.log {
+        if let Some(wal) = &self.wal {
             std::future::poll_fn(|context| {
                 self.core.synced_waker.register(context.waker());
-                if log.synced_index().is_some_and(|synced| synced >= last) {
+                if wal.synced_index().is_some_and(|synced| synced >= last) {
                     Poll::Ready(())
                 } else {
                     Poll::Pending

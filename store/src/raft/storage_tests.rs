@@ -30,7 +30,7 @@ struct Builder {
 struct Guard {
     apply_handle: ApplyHandle,
     flush_handle: FlushHandle,
-    log: Wal,
+    wal: Wal,
     exec: ThreadExecutor,
     _dir: TempDir,
 }
@@ -39,7 +39,7 @@ impl Drop for Guard {
     fn drop(&mut self) {
         self.apply_handle.close();
         self.flush_handle.close();
-        self.log.close();
+        self.wal.close();
         self.exec.join();
     }
 }
@@ -50,14 +50,14 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachineAdapter, Guard> f
     ) -> Result<(Guard, LogStorage, StateMachineAdapter), StorageError<Types<TokioRuntime>>> {
         let dir = TempDir::new().expect("a temporary directory");
         let engine = (self.engine)(&dir);
-        let wal = dir.path().join("wal");
-        std::fs::create_dir(&wal).expect("the WAL directory is created");
+        let wal_dir = dir.path().join("wal");
+        std::fs::create_dir(&wal_dir).expect("the WAL directory is created");
         let options = WalOptions {
             segment_bytes: 1 << 16,
             ..WalOptions::new(1, 1)
         };
-        let (log, worker, _) =
-            Wal::open(Arc::new(RealFs::new(wal)), options).expect("an empty directory opens");
+        let (wal, worker, _) =
+            Wal::open(Arc::new(RealFs::new(wal_dir)), options).expect("an empty directory opens");
         let machine =
             StateMachine::open(engine, Options::default()).expect("an empty engine opens");
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
@@ -92,12 +92,12 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachineAdapter, Guard> f
         // The suite applies entries that it never appended, so apply must not wait for the log.
         let state_machine =
             StateMachineAdapter::new(core, apply_handle.clone(), flush_handle.clone(), None);
-        let log_storage = LogStorage::new(log.clone(), None);
+        let log_storage = LogStorage::new(wal.clone(), None);
         Ok((
             Guard {
                 apply_handle,
                 flush_handle,
-                log,
+                wal,
                 exec,
                 _dir: dir,
             },

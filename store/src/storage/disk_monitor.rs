@@ -345,7 +345,7 @@ pub(crate) struct MonitorTargets {
     /// The member directory, which holds the database, and the WAL directory. `None` if both are in memory.
     pub dirs: Option<(PathBuf, PathBuf)>,
     /// The WAL.
-    pub log: Wal,
+    pub wal: Wal,
     /// The sizes from which the thresholds are derived.
     pub requirements: SpaceRequirements,
     /// Called on each poll.
@@ -426,7 +426,7 @@ fn run(space: &DiskSpace, targets: &MonitorTargets, volumes: &[Volume]) {
 
 fn poll(space: &DiskSpace, targets: &MonitorTargets, volumes: &[Volume]) {
     let before = space.level();
-    let is_ready = targets.log.is_next_ready();
+    let is_ready = targets.wal.is_next_ready();
     let statuses = volumes.iter().filter_map(|volume| {
         let requirements = targets.requirements.for_volume(volume, is_ready);
         match statvfs(&volume.dir) {
@@ -447,7 +447,7 @@ fn poll(space: &DiskSpace, targets: &MonitorTargets, volumes: &[Volume]) {
             }
         }
     });
-    space.update(statuses.collect(), targets.log.is_waiting_for_space());
+    space.update(statuses.collect(), targets.wal.is_waiting_for_space());
     if space.level() == SpaceLevel::Sufficient
         && let Some((member, _)) = &targets.dirs
         && let Err(error) = ensure_ballast(member)

@@ -214,14 +214,14 @@ mod tests {
     fn syncs_of_existing_log_files_are_counted() {
         let dir = tempfile::tempdir().unwrap();
         let metrics = Arc::new(Metrics::new());
-        let log = timed_wal(
+        let wal = timed_wal(
             Arc::new(RealFs::new(dir.path())),
             metrics.clone(),
             Arc::default(),
             Arc::new(SystemClock::default()),
         );
-        log.create("a").unwrap().sync_data().unwrap();
-        log.open("a").unwrap().sync_data().unwrap();
+        wal.create("a").unwrap().sync_data().unwrap();
+        wal.open("a").unwrap().sync_data().unwrap();
         assert_eq!(
             metrics.wal_fsync.get_sample_count(),
             1,

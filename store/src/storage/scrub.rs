@@ -50,7 +50,7 @@ enum Position {
 pub(crate) struct Scrub {
     on_corruption: Box<dyn Fn(String) + Send>,
     engine: Arc<dyn StateEngine>,
-    log: Wal,
+    wal: Wal,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     /// Bytes per second.
@@ -65,7 +65,7 @@ impl Scrub {
     /// Returns a worker that starts immediately, and the [`ScrubHandle`] that stops it.
     pub(crate) fn new(
         engine: Arc<dyn StateEngine>,
-        log: Wal,
+        wal: Wal,
         metrics: Arc<Metrics>,
         clock: Arc<dyn Clock>,
         rate: u64,
@@ -76,7 +76,7 @@ impl Scrub {
             engine,
             metrics,
             on_corruption,
-            log,
+            wal,
             due: clock.now(),
             clock,
             rate: rate.max(1),
@@ -99,7 +99,7 @@ impl Scrub {
                 (verified.bytes, false)
             }
             Position::Wal(from) => {
-                let verified = self.log.verify(*from, CHUNK_BYTES);
+                let verified = self.wal.verify(*from, CHUNK_BYTES);
                 let verified = verified.map_err(|error| error_chain(&error))?;
                 self.position = match verified.next {
                     Some(next) => Position::Wal(next),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_state::StateEngine;
-use holdfast_state::cluster::alarms::cost as charge;
+use holdfast_state::cluster::alarms::cost;
 
 use super::disk_monitor::{DiskSpace, SpaceLevel};
 use super::fsync_latency::FsyncLatency;
@@ -49,7 +49,7 @@ impl WriteGate {
     pub fn has_space_for(&self, op: &Op) -> bool {
         match self.space.level() {
             SpaceLevel::Sufficient => true,
-            SpaceLevel::Low => charge(op) == 0,
+            SpaceLevel::Low => cost(op) == 0,
             SpaceLevel::Exhausted => match op {
                 Op::Put(_)
                 | Op::NextPut(_)
@@ -90,14 +90,14 @@ impl WriteGate {
         if !self.has_space_for(op) {
             return WriteDecision::DiskFull;
         }
-        let charge = charge(op);
-        if let Some(accepted) = self.quota.reserve(charge) {
+        let cost = cost(op);
+        if let Some(accepted) = self.quota.reserve(cost) {
             return WriteDecision::Accepted(accepted);
         }
         if !is_alarm_on() {
             // The alarm stays active until it is disarmed, so refresh the size before raising it.
             self.quota.refresh(engine);
-            if let Some(accepted) = self.quota.reserve(charge) {
+            if let Some(accepted) = self.quota.reserve(cost) {
                 return WriteDecision::Accepted(accepted);
             }
         }

@@ -14,7 +14,7 @@ use futures_util::{Stream, StreamExt as _};
 use holdfast_net::body::{Body, BodyAborted};
 use holdfast_net::listener::RequestBody;
 use holdfast_net::{dialer, listener};
-use holdfast_proto::peer::peer_server::{Peer as Protocol, PeerServer};
+use holdfast_proto::peer::peer_server::{Peer as PeerRpc, PeerServer};
 use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
@@ -48,7 +48,7 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = (1 << 30) + (8 << 20);
 /// The maximum message size of the other RPCs, which are read before the caller is checked. It fits 100,000 leases.
 const MAX_CONTROL_MESSAGE_BYTES: usize = 4 << 20;
 
-/// The maximum number of warnings that are remembered in order to log each only once.
+/// The maximum number of warnings that are tracked in order to log each only once.
 const MAX_LOGGED_WARNINGS: usize = 1024;
 
 /// Serves the peer port.
@@ -286,7 +286,7 @@ fn responses<T: Send + 'static>(responses: ResponseStream<T>) -> Response<GrpcSt
 }
 
 #[tonic::async_trait]
-impl Protocol for Handler {
+impl PeerRpc for Handler {
     type AppendStream = GrpcStream<AppendResponse>;
     type ForwardStream = GrpcStream<ForwardResponse>;
     type SnapshotStream = GrpcStream<SnapshotResponse>;

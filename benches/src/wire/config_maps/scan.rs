@@ -89,10 +89,10 @@ impl EventCounter {
             if missing > 0 {
                 let part = &bytes[..missing.min(bytes.len())];
                 if !MODIFIED_PREFIX[self.matched..].starts_with(part) {
-                    let shown = &bytes[..bytes.len().min(MAX_ERROR_BYTES)];
+                    let excerpt = &bytes[..bytes.len().min(MAX_ERROR_BYTES)];
                     bail!(
                         "a watch sent something other than a MODIFIED event: {}",
-                        String::from_utf8_lossy(shown)
+                        String::from_utf8_lossy(excerpt)
                     );
                 }
                 self.matched += part.len();

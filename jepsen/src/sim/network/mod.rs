@@ -160,12 +160,12 @@ impl Network {
 
     /// Creates the transport for one incarnation of a member.
     #[must_use]
-    pub fn transport(&self, from: u64, greeter: Arc<Handshaker>) -> Arc<dyn Transport> {
+    pub fn transport(&self, from: u64, handshaker: Arc<Handshaker>) -> Arc<dyn Transport> {
         Arc::new(SimTransport {
             network: self.clone(),
             from,
             handshakes: Arc::new(Handshakes {
-                greeter,
+                handshaker,
                 incarnations: Mutex::default(),
             }),
         })
@@ -454,7 +454,7 @@ struct SimTransport {
 
 /// Tracks the handshakes of a member, which precede all other requests on a connection.
 struct Handshakes {
-    greeter: Arc<Handshaker>,
+    handshaker: Arc<Handshaker>,
     /// The incarnation of each peer at its last handshake.
     incarnations: Mutex<BTreeMap<u64, Group>>,
 }
@@ -487,19 +487,19 @@ impl Link {
     async fn connect(&self) -> Result<(Connection, Arc<Inbound>), PeerError> {
         let (connection, inbound) = self.reach().await?;
         let Handshakes {
-            greeter,
+            handshaker,
             incarnations,
         } = &*self.handshakes;
         if incarnations.lock().get(&self.to) != Some(&connection.incarnation) {
-            let greeting = greeter.begin(self.to)?;
-            let reply = match self.hello(greeting.request()).await {
+            let handshake = handshaker.begin(self.to)?;
+            let reply = match self.hello(handshake.request()).await {
                 Err(error @ PeerError::Removed(_)) => {
-                    greeting.rejected_as_removed();
+                    handshake.rejected_as_removed();
                     return Err(error);
                 }
                 reply => reply?,
             };
-            greeter.finish(greeting, reply).await?;
+            handshaker.finish(handshake, reply).await?;
             incarnations.lock().insert(self.to, connection.incarnation);
         }
         Ok((connection, inbound))

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{FutureExt, StreamExt};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::append_response::Result as Appended;
+use holdfast_proto::peer::append_response::Result as AppendResult;
 use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
     ReadIndexResponse, SnapshotRequest, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response as snapshot_reply,
+    TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response,
 };
 use holdfast_store::internal::transport::{Peer, PeerError, RequestStream, ResponseStream};
 use parking_lot::Mutex;
@@ -89,7 +89,7 @@ impl Peer for RecordingPeer {
         Box::pin(call.map(move |responses| {
             let responses = responses?.inspect(move |response| {
                 if let Ok(AppendResponse {
-                    result: Some(Appended::Matched(matched)),
+                    result: Some(AppendResult::Matched(matched)),
                 }) = response
                     && let Some(last) = &matched.last_log_id
                 {
@@ -159,7 +159,7 @@ impl Peer for RecordingPeer {
         let snapshots = Arc::clone(&self.snapshots);
         let count = move |response: &Result<SnapshotResponse, PeerError>| {
             let result = response.as_ref().map(|response| &response.result);
-            if matches!(result, Ok(Some(snapshot_reply::Result::Installed(_)))) {
+            if matches!(result, Ok(Some(snapshot_response::Result::Installed(_)))) {
                 snapshots.fetch_add(1, Ordering::Relaxed);
             }
         };

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
-use holdfast_net::body::{Body, Chunks, GRPC_STATUS, ok_trailers as success};
+use holdfast_net::body::{Body, Chunks, GRPC_STATUS, ok_trailers};
 use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
 use holdfast_state::Record;
 use http::header::CONTENT_TYPE;
@@ -79,7 +79,7 @@ where
         let (code, trailers) = match ready!(Pin::new(stream).poll_next(context)) {
             Some(Ok(chunk)) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
             Some(Err(status)) => (status.code(), failure(&status)),
-            None => (Code::Ok, success()),
+            None => (Code::Ok, ok_trailers()),
         };
         *chunks = None;
         call.finish(code);
@@ -679,7 +679,7 @@ mod tests {
             };
             let (data, trailers) = collect(range_body(&summary, records.clone(), false)).await;
             assert_eq!(message_from(&data), expected.encode_to_vec());
-            assert_eq!(trailers, success());
+            assert_eq!(trailers, ok_trailers());
 
             let (data, _) = collect(range_body(&summary, records, true)).await;
             let wrapped = RangeStreamResponse {
@@ -716,7 +716,7 @@ mod tests {
             [Rpc::Snapshot as usize];
         for (end, trailers, succeeded) in [
             (Some(Err(status::CANCELED)), failure(&status::CANCELED), 0),
-            (None, success(), 1),
+            (None, ok_trailers(), 1),
         ] {
             let chunks = stream::iter([Ok(Bytes::from_static(b"chunk"))].into_iter().chain(end));
             let mut body = StreamingBody::new(chunks, method.begin().into_owned());

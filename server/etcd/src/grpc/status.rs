@@ -373,7 +373,7 @@ pub(crate) const TOO_MANY_STREAMS: Status = Status::from_static(
 /// Returns the `cancel_reason` for a watcher that could not be created. Client libraries match these messages.
 pub(crate) const fn watch_rejected_reason(reason: WatchRejection) -> &'static str {
     match reason {
-        WatchRejection::Denied(denial) => watch_denied_reason(denial),
+        WatchRejection::Denied(auth_error) => watch_denied_reason(auth_error),
         WatchRejection::InvalidRevision => "etcdserver: mvcc: required revision has been compacted",
         WatchRejection::EmptyRange => "mvcc: watcher range is empty",
         WatchRejection::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
@@ -384,8 +384,8 @@ pub(crate) const fn watch_rejected_reason(reason: WatchRejection) -> &'static st
 
 /// Returns the `cancel_reason` for a watcher that is not authorized. Unlike the other reasons, etcd sends a complete
 /// gRPC error in Go's format here.
-pub(crate) const fn watch_denied_reason(denial: AuthError) -> &'static str {
-    match denial {
+pub(crate) const fn watch_denied_reason(auth_error: AuthError) -> &'static str {
+    match auth_error {
         AuthError::InvalidToken => {
             "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
         }
@@ -493,15 +493,15 @@ impl From<&RequestError> for Status {
             RequestError::MemberNotLearner(_) => MEMBER_NOT_LEARNER,
             RequestError::TooManyLearners => TOO_MANY_LEARNERS,
             RequestError::NoVoter => NOT_ENOUGH_STARTED,
-            RequestError::Denied(denial) => Self::from(*denial),
+            RequestError::Denied(auth_error) => Self::from(*auth_error),
         }
     }
 }
 
 impl From<AuthError> for Status {
-    fn from(denial: AuthError) -> Self {
+    fn from(auth_error: AuthError) -> Self {
         use Code::{FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated};
-        let (code, message) = match denial {
+        let (code, message) = match auth_error {
             AuthError::RootUserNotFound => {
                 (FailedPrecondition, "etcdserver: root user does not exist")
             }

@@ -216,10 +216,8 @@ pub(crate) async fn put(
     context.guard.check_put(&request.key)?;
     check_size(service, context)?;
     let key = request.key.clone();
-    let CommandResponse::Put(mut response) = service
-        .node
-        .propose(&context.call, Op::Put(request))
-        .await?
+    let CommandResponse::Put(mut response) =
+        service.node.propose(&context.ctx, Op::Put(request)).await?
     else {
         return Err(unexpected_response());
     };
@@ -247,7 +245,7 @@ pub(crate) async fn delete_range(
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
     let CommandResponse::DeleteRange(mut response) = service
         .node
-        .propose(&context.call, Op::DeleteRange(request))
+        .propose(&context.ctx, Op::DeleteRange(request))
         .await?
     else {
         return Err(unexpected_response());
@@ -276,7 +274,7 @@ pub(crate) async fn txn(
     if scanned_keys > validation::MAX_TXN_KEYS {
         // The error reveals the number of keys, so authorize first.
         let access = Access::Txn(&request);
-        service.node.authorize(&context.call, access).await?;
+        service.node.authorize(&context.ctx, access).await?;
         return Err(status::txn_reads_too_many_keys(
             scanned_keys,
             validation::MAX_TXN_KEYS,
@@ -303,11 +301,7 @@ pub(crate) async fn txn(
         response
     } else {
         check_size(service, context)?;
-        match service
-            .node
-            .propose(&context.call, Op::Txn(request))
-            .await?
-        {
+        match service.node.propose(&context.ctx, Op::Txn(request)).await? {
             CommandResponse::Txn(response) => response,
             _ => return Err(unexpected_response()),
         }
@@ -353,17 +347,17 @@ pub(crate) async fn compact(
     let CompactionRequest { revision, physical } = request;
     let CommandResponse::Compact(mut response) = service
         .node
-        .propose(&context.call, Op::Compact(request))
+        .propose(&context.ctx, Op::Compact(request))
         .await?
     else {
         return Err(unexpected_response());
     };
     fill_header(service, &mut response.header);
     if physical {
-        let swept = service
+        let collected = service
             .node
             .wait_for_gc(revision, context.client_remaining());
-        swept.await.map_err(|error| match error {
+        collected.await.map_err(|error| match error {
             NodeError::Timeout => status::DEADLINE_EXCEEDED,
             other => other.into(),
         })?;
@@ -391,7 +385,7 @@ async fn read_view(
     }
     let view = service
         .node
-        .read(&context.call, access, is_serializable)
+        .read(&context.ctx, access, is_serializable)
         .await?;
     match access {
         Access::Read(key, range_end) => context.guard.check_read(key, range_end)?,

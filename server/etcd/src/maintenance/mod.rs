@@ -66,7 +66,7 @@ pub(crate) async fn alarm(
     let mut response = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => {
             let view = node
-                .read(&context.call, Access::Authenticated, false)
+                .read(&context.ctx, Access::Authenticated, false)
                 .await?;
             AlarmResponse {
                 header: Some(node.header(view.revision)),
@@ -74,12 +74,12 @@ pub(crate) async fn alarm(
             }
         }
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
-            node.authorize(&context.call, Access::Root).await?;
+            node.authorize(&context.ctx, Access::Root).await?;
             context.guard.check_maintenance()?;
             // A client that clears the alarm has just freed space and will write immediately, so refresh the size now.
             node.write_gate().quota.refresh(&**node.engine());
             let is_corrupt = request.alarm() == AlarmType::Corrupt;
-            let response = node.propose(&context.call, Op::Alarm(request)).await?;
+            let response = node.propose(&context.ctx, Op::Alarm(request)).await?;
             // If the members still diverge, the alarm must be raised again.
             if is_corrupt {
                 node.request_corruption_check();

@@ -102,7 +102,7 @@ const MAX_CONCURRENT_SNAPSHOTS: usize = 2;
 
 /// The per-request state passed to a handler.
 pub(crate) struct Context {
-    pub(crate) call: RequestContext,
+    pub(crate) ctx: RequestContext,
     pub(crate) guard: RegistryGuard,
     /// The length of the encoded request.
     pub(crate) received: usize,
@@ -163,7 +163,7 @@ impl Context {
 
     /// Returns the time until the request times out.
     pub(crate) fn remaining(&self) -> Duration {
-        self.call.timeout.saturating_sub(self.elapsed())
+        self.ctx.timeout.saturating_sub(self.elapsed())
     }
 
     /// Returns the time until the client's deadline, for requests that the server's timeout does not limit.
@@ -186,7 +186,7 @@ impl Context {
             return;
         }
         let summary = summary();
-        let [(_, queued), (_, committed), (_, applied)] = self.call.timings.stages();
+        let [(_, queued), (_, committed), (_, applied)] = self.ctx.timings.stages();
         tracing::warn!(
             method,
             key = %summary.key.escape_ascii(),
@@ -202,7 +202,7 @@ impl Context {
             // For a read: the time until it was confirmed, then the time to read and encode.
             confirmed_ms = millis(read_start.unwrap_or_default()),
             read_ms = millis(read_start.map_or(Duration::ZERO, |from| took.saturating_sub(from))),
-            user = self.call.caller.name(),
+            user = self.ctx.caller.name(),
             peer = %self.peer,
             "slow request"
         );
@@ -362,7 +362,7 @@ impl Service {
         self.method_metrics(rpc).received(received);
         let context = Context {
             guard: self.guard_for(peer, &caller),
-            call: RequestContext::for_caller(caller, timeout),
+            ctx: RequestContext::for_caller(caller, timeout),
             received,
             started: Instant::now(),
             peer: peer.address,
@@ -382,8 +382,8 @@ impl Service {
         }
         // Another member may have issued the token just now.
         if self.node.reader().view().auth.is_enabled() {
-            let call = RequestContext::new(self.member.config.request_timeout);
-            let _ = Box::pin(self.node.read_barrier(&call)).await;
+            let ctx = RequestContext::new(self.member.config.request_timeout);
+            let _ = Box::pin(self.node.read_barrier(&ctx)).await;
         }
         let caller = self.authenticator.caller(&self.node, peer, token);
         caller.unwrap_or(Caller::UnknownToken)
@@ -396,7 +396,7 @@ impl Service {
             AuthRule::Root => Access::Root,
             AuthRule::Public | AuthRule::Request => return Ok(()),
         };
-        self.node.authorize(&context.call, access).await?;
+        self.node.authorize(&context.ctx, access).await?;
         context.guard.check_call(rpc)
     }
 

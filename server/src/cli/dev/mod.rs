@@ -126,7 +126,7 @@ fn launch(args: &DevArgs) -> Result<ExitCode, BoxError> {
     // Create them before the nodes start. Otherwise each node would create its own.
     let certificates = Pki::open(
         &dir.certificates(),
-        &[Config::default().services.first().into()],
+        &[Config::default().service_cidr.first().into()],
     )
     .and_then(|pki| pki.member_settings());
     let peers = Pki::open_ca(&dir.peer_certificates()).and_then(|pki| pki.member_settings());

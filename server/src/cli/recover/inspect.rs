@@ -59,15 +59,15 @@ impl Inspection {
     /// Reads the database and the log entries that follow it.
     pub(super) fn read(dir: &RecoveryDir) -> Result<Self, BoxError> {
         let database = DatabaseState::read(dir)?;
-        let log = WalState::read(&RealFs::new(dir.wal()), database.applied())?;
-        Self::from_parts(dir.identity(), dir.has_begun(), database, log)
+        let wal = WalState::read(&RealFs::new(dir.wal()), database.applied())?;
+        Self::from_parts(dir.identity(), dir.has_begun(), database, wal)
     }
 
     fn from_parts(
         identity: Identity,
         has_begun: bool,
         database: DatabaseState,
-        log: WalState,
+        wal: WalState,
     ) -> Result<Self, BoxError> {
         let applied = database.applied();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
@@ -75,9 +75,9 @@ impl Inspection {
             applied,
             installed: database.installed,
         };
-        let agreed = reconcile::compare(state, index(log.purged), index(log.last), |id| {
+        let agreed = reconcile::compare(state, index(wal.purged), index(wal.last), |id| {
             Ok::<_, StartError>(
-                log.entries
+                wal.entries
                     .get(&id.index)
                     .is_some_and(|entry| entry.term == id.term),
             )
@@ -88,7 +88,7 @@ impl Inspection {
             None => (Membership::default(), 1),
         };
         // Ignore a vote whose term is too high for any further election.
-        let vote = log.vote.filter(|vote| vote.term <= LogId::MAX_VALUE);
+        let vote = wal.vote.filter(|vote| vote.term <= LogId::MAX_VALUE);
         let vote = vote.map_or(0, |vote| vote.term);
         if let Reconciliation::ResetLogAfter(entry) = agreed {
             return Ok(Self {
@@ -99,16 +99,16 @@ impl Inspection {
                 applied,
                 committed: applied,
                 last: entry,
-                term: vote.max(entry.term).max(log.last.map_or(0, |id| id.term)),
+                term: vote.max(entry.term).max(wal.last.map_or(0, |id| id.term)),
                 revision,
                 wal_resets_after: Some(entry),
             });
         }
-        let last = log.last.unwrap_or_default();
+        let last = wal.last.unwrap_or_default();
         // The first entry of a cluster has index 0.
         let first_unapplied = applied.map_or(0, |id| id.index + 1);
-        let end = log.last.map_or(0, |id| id.index + 1);
-        let count = log.entries.range(first_unapplied..).count() as u64;
+        let end = wal.last.map_or(0, |id| id.index + 1);
+        let count = wal.entries.range(first_unapplied..).count() as u64;
         if first_unapplied + count < end {
             return Err(format!(
                 "the raft log ends with entry {}, but {} of the entries that the database still needs are missing",
@@ -117,7 +117,7 @@ impl Inspection {
             )
             .into());
         }
-        for (_, entry) in log.entries.range(first_unapplied..) {
+        for (_, entry) in wal.entries.range(first_unapplied..) {
             for change in &entry.changes {
                 // A rejected change has no effect, as in a running member.
                 let _ = members.change(change);
@@ -133,7 +133,7 @@ impl Inspection {
             membership,
             applied,
             // Applied entries are committed, even if the WAL does not record that yet.
-            committed: log
+            committed: wal
                 .committed
                 .filter(|id| id.index <= last.index)
                 .max(applied),
@@ -255,13 +255,13 @@ impl WalState {
     /// Reads the whole WAL. Commands up to `applied` are not decoded.
     fn read(fs: &dyn WalFs, applied: Option<LogId>) -> Result<Self, BoxError> {
         let applied = applied.map_or(0, |id| id.index);
-        let mut log: Option<Self> = None;
+        let mut wal: Option<Self> = None;
         let mut corruption = None;
         for item in holdfast_state::wal::dump::read(fs)? {
             let position = || format!("{}, byte {}", fs.describe(&item.segment), item.offset);
             match item.content {
                 // Purged segments may be deleted in any order. As at startup, only those after the last gap count.
-                Content::Missing => (log, corruption) = (None, None),
+                Content::Missing => (wal, corruption) = (None, None),
                 Content::Corruption { reason, .. } => {
                     corruption
                         .get_or_insert(format!("the WAL is corrupt ({}): {reason}", position()));
@@ -276,8 +276,8 @@ impl WalState {
                     purged,
                     vote,
                     ..
-                } if log.is_none() => {
-                    log = Some(Self {
+                } if wal.is_none() => {
+                    wal = Some(Self {
                         vote,
                         committed,
                         purged,
@@ -286,8 +286,8 @@ impl WalState {
                     });
                 }
                 content => {
-                    if let Some(log) = &mut log {
-                        log.replay(content, applied)?;
+                    if let Some(wal) = &mut wal {
+                        wal.replay(content, applied)?;
                     }
                 }
             }
@@ -299,7 +299,7 @@ impl WalState {
             )
             .into());
         }
-        Ok(log.unwrap_or_default())
+        Ok(wal.unwrap_or_default())
     }
 
     fn replay(&mut self, content: Content, applied: u64) -> Result<(), BoxError> {

@@ -27,8 +27,8 @@ pub(super) fn run(path: &Path, format: OutputFormat) -> Result<(), BackupError> 
     if file::has_digest(file.metadata()?.len()) {
         file::digest(path, &file, false, &mut super::reporter())?;
     }
-    let shown = path.display();
-    let failed = |error| format!("{shown}: {error}");
+    let display_path = path.display();
+    let failed = |error| format!("{display_path}: {error}");
     let database = Database::open(&file).map_err(failed)?;
     let (mut progress, size) = (Progress::new(), database.size());
     let found = status(&database, &mut |read| {

@@ -639,7 +639,7 @@ mod tests {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
         let shards = Shards::start(1).unwrap();
         for (plain, tls) in [(true, true), (true, false), (false, true)] {
-            let (listeners, _folder, secure) = start(&shards, AllowedSchemes { plain, tls });
+            let (listeners, _dir, secure) = start(&shards, AllowedSchemes { plain, tls });
             let address = listeners.bound()[0].address;
             let connect = || tokio::net::TcpStream::connect(address);
             let mut open = connect().await.unwrap();
@@ -661,7 +661,7 @@ mod tests {
             plain: true,
             tls: true,
         };
-        let (listeners, _folder, tls) = start(&shards, schemes);
+        let (listeners, _dir, tls) = start(&shards, schemes);
         for prefix in [&[][..], &[HANDSHAKE], &PREFACE[..3]] {
             let mut stream = TcpStream::connect(listeners.bound()[0].address).unwrap();
             stream.write_all(prefix).unwrap();

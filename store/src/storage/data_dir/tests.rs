@@ -66,11 +66,14 @@ fn directories_writable_by_others_are_rejected_and_readable_ones_cause_a_warning
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
     fs::create_dir(&path).unwrap();
-    for (mode, shown) in [(0o775, "mode 0775"), (0o777, "mode 0777")] {
+    for (mode, expected) in [(0o775, "mode 0775"), (0o777, "mode 0777")] {
         set_mode(&path, mode);
         let error = open(&path).unwrap_err().to_string();
         let advice = format!("chmod 700 {}", path.display());
-        assert!(error.contains(shown) && error.contains(&advice), "{error}");
+        assert!(
+            error.contains(expected) && error.contains(&advice),
+            "{error}"
+        );
     }
     set_mode(&path, 0o755);
     assert!(

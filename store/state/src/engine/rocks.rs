@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use rocksdb::checkpoint::Checkpoint as Hardlinks;
+use rocksdb::checkpoint::Checkpoint as RocksCheckpoint;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
@@ -255,7 +255,8 @@ impl StateEngine for RocksEngine {
         // Flush first: no files are deleted while a checkpoint is being created.
         self.flush()?;
         let dir = dirs::checkpoint_path(self.db.path());
-        let created = Hardlinks::new(&self.db).and_then(|links| links.create_checkpoint(&dir));
+        let created = RocksCheckpoint::new(&self.db)
+            .and_then(|checkpoint| checkpoint.create_checkpoint(&dir));
         if let Err(error) = created {
             // On failure, the next start removes it.
             let _ = dirs::remove_checkpoint(&dir);

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tombstone_stays_unless_a_newer_version_is_shown() {
+    fn a_tombstone_is_kept_unless_a_newer_version_is_visible() {
         let items = [delete(b"a", 7), put(b"a", 5), put(b"b", 8), delete(b"b", 6)];
         for horizon in [7, 8, 100] {
             let expected: &[usize] = if horizon == 7 { &[0, 2, 3] } else { &[0, 2] };
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_stays_if_no_newer_version_is_shown() {
+    fn a_version_is_kept_if_no_newer_version_is_visible() {
         // The newer version is in a file that is not rewritten now.
         let items = [put(b"a", 5), put(b"b", 9), put(b"c", 4)];
         assert_eq!(kept(100, &items), [0, 1, 2]);

@@ -458,7 +458,7 @@ mod tests {
             );
             assert_eq!(stripped.meta().value_len, message.value.len() as u64);
             assert_eq!(stripped.record().is_none(), !message.value.is_empty());
-            let shown = KeyValue {
+            let kv = KeyValue {
                 value: Bytes::new(),
                 lease: 0,
                 ..message
@@ -467,7 +467,7 @@ mod tests {
                 stripped
                     .without_value(&mut Vec::new(), false)
                     .to_key_value(),
-                shown
+                kv
             );
         }
     }

@@ -56,7 +56,7 @@ pub enum RequestError {
         /// The oldest revision that can be read.
         compacted: i64,
     },
-    /// The keys and values of the response exceed [`MAX_RESPONSE_BYTES`](crate::mvcc::response_budget::ANSWER_BYTES).
+    /// The keys and values of the response exceed [`MAX_RESPONSE_BYTES`](crate::mvcc::response_budget::MAX_RESPONSE_BYTES).
     #[error("response is too large")]
     ResponseTooLarge,
     /// The revision does not exist yet.

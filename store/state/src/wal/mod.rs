@@ -171,11 +171,11 @@ impl Wal {
         // Marks everything recovered as synced. This also detects an unwritable disk early.
         batch_writer.write_first_marker()?;
         let worker = Worker::new(Arc::clone(&shared), batch_writer, idle_interval);
-        let log = Self {
+        let wal = Self {
             _closer: Arc::new(Closer(Arc::clone(&shared))),
             shared,
         };
-        Ok((log, worker, recovered))
+        Ok((wal, worker, recovered))
     }
 
     /// Appends entries, which must follow the last one. They can be read on return.

@@ -453,14 +453,14 @@ fn logs() {
         let dumped = dump::read(&disk).unwrap().count();
         assert!(dumped <= input.len() + 16);
         let opened = Wal::open(Arc::new(disk.clone()), log_options());
-        let (log, mut worker, recovered) = match opened {
+        let (wal, mut worker, recovered) = match opened {
             Ok(opened) => opened,
             Err(WalError::Io { source, .. }) => panic!("{source}"),
             Err(_) => return dumped,
         };
-        let range = log.range();
+        let range = wal.range();
         assert!(range.end - range.start <= input.len() as u64);
-        let read = log.entries(range.clone(), usize::MAX);
+        let read = wal.entries(range.clone(), usize::MAX);
         if let Ok(entries) = &read {
             assert_eq!(entries.len() as u64, range.end - range.start);
         }
@@ -471,17 +471,17 @@ fn logs() {
         }
         let new = entries(last.term, range.end..range.end + 2, 30);
         let (sender, appended) = std::sync::mpsc::channel();
-        log.append(
+        wal.append(
             new.clone(),
             Box::new(move |result| sender.send(result).unwrap()),
         );
         worker.run_once();
         appended.try_recv().unwrap().unwrap();
-        drop((log, worker));
+        drop((wal, worker));
         disk.restart();
-        let (log, ..) = Wal::open(Arc::new(disk), log_options()).unwrap();
+        let (wal, ..) = Wal::open(Arc::new(disk), log_options()).unwrap();
         assert_eq!(
-            log.entries(range.end..range.end + 2, usize::MAX).unwrap(),
+            wal.entries(range.end..range.end + 2, usize::MAX).unwrap(),
             new
         );
         dumped
@@ -734,23 +734,23 @@ fn write_the_corpus() {
     write_corpus("database", &databases);
 
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = Wal::open(Arc::new(disk.clone()), log_options()).unwrap();
+    let (wal, mut worker, _) = Wal::open(Arc::new(disk.clone()), log_options()).unwrap();
     let mut logs = vec![put_segments(&disk)];
     let vote = Vote {
         term: 1,
         voted_for: Some(3),
         committed: true,
     };
-    log.save_vote(vote, expect_ok());
-    log.append(entries(1, 0..20, 150), expect_ok());
+    wal.save_vote(vote, expect_ok());
+    wal.append(entries(1, 0..20, 150), expect_ok());
     worker.run_once();
-    log.truncate_after(Some(LogId { term: 1, index: 15 }), expect_ok());
-    log.append(entries(2, 16..24, 300), expect_ok());
-    log.save_committed(LogId { term: 1, index: 7 });
+    wal.truncate_after(Some(LogId { term: 1, index: 15 }), expect_ok());
+    wal.append(entries(2, 16..24, 300), expect_ok());
+    wal.save_committed(LogId { term: 1, index: 7 });
     worker.run_once();
     logs.push(put_segments(&disk));
-    log.purge(LogId { term: 2, index: 17 }, expect_ok());
-    log.append(entries(2, 24..26, 10), expect_ok());
+    wal.purge(LogId { term: 2, index: 17 }, expect_ok());
+    wal.append(entries(2, 24..26, 10), expect_ok());
     worker.run_once();
     worker.write_marker();
     logs.push(put_segments(&disk));

@@ -24,18 +24,18 @@ fn run(seed: u64) {
     let mut synced: Vec<Entry> = Vec::new();
     for generation in 0..4 {
         // The power may fail repeatedly while the log is being opened.
-        let (log, mut worker) = loop {
+        let (wal, mut worker) = loop {
             if random.random_ratio(1, 3) {
                 disk.cut_power_after(random.random_range(0..12));
             }
             match open(&disk, &options) {
-                Ok((log, worker, _)) => break (log, worker),
+                Ok((wal, worker, _)) => break (wal, worker),
                 Err(WalError::Io { .. }) if random.random_bool(0.5) => disk.restart(),
                 Err(WalError::Io { .. }) => disk.crash(),
                 Err(error) => panic!("SEED={seed}, generation {generation}: {error}"),
             }
         };
-        let found = Model::read(&log).expect("the log can be read");
+        let found = Model::read(&wal).expect("the log can be read");
         let (steps, acknowledged) = &history;
         let mut expected = before.clone();
         let mut is_found = false;
@@ -66,7 +66,7 @@ fn run(seed: u64) {
                 entry.id
             );
         }
-        if let (Some(committed), Some(last)) = (log.committed(), log.last()) {
+        if let (Some(committed), Some(last)) = (wal.committed(), wal.last()) {
             assert!(committed.index <= last.index, "SEED={seed}");
         }
         before = found.clone();
@@ -76,8 +76,8 @@ fn run(seed: u64) {
         } else if random.random_bool(0.5) {
             disk.fail_sync_after(random.random_range(0..40));
         }
-        history = run_until_crash(&log, &mut worker, &mut model, &mut random);
-        let end = log.synced_index().map_or(0, |index| index + 1);
+        history = run_until_crash(&wal, &mut worker, &mut model, &mut random);
+        let end = wal.synced_index().map_or(0, |index| index + 1);
         synced = model
             .entries
             .range(..end)
@@ -104,9 +104,9 @@ fn nothing_acknowledged_is_lost_by_a_power_failure() {
 fn the_same_seed_leaves_the_same_disk() {
     let contents = |seed| {
         let disk = SimFs::new(seed);
-        let (log, mut worker, _) = open(&disk, &options(4096)).unwrap();
+        let (wal, mut worker, _) = open(&disk, &options(4096)).unwrap();
         for index in 0..40 {
-            log.append(vec![entry(1, index, 200)], crate::common::ignored());
+            wal.append(vec![entry(1, index, 200)], crate::common::ignored());
             if index % 3 == 0 {
                 worker.run_once();
             }

@@ -18,15 +18,15 @@ const VOTE: Vote = Vote {
 
 /// Writes three segments and a preallocated one, with everything acknowledged and followed by a sync marker.
 fn written(disk: &SimFs) -> (Wal, Worker, Vec<Entry>) {
-    let (log, mut worker, _) = open(disk, &options(SEGMENT)).expect("the log opens");
-    log.save_vote(VOTE, expect_ok());
+    let (wal, mut worker, _) = open(disk, &options(SEGMENT)).expect("the log opens");
+    wal.save_vote(VOTE, expect_ok());
     for start in (0..60).step_by(6) {
-        log.append(entries(1, start..start + 6, 120), expect_ok());
+        wal.append(entries(1, start..start + 6, 120), expect_ok());
         worker.run_once();
     }
     worker.write_marker();
-    let entries = all(&log).expect("the log can be read");
-    (log, worker, entries)
+    let entries = all(&wal).expect("the log can be read");
+    (wal, worker, entries)
 }
 
 fn segments(disk: &SimFs) -> Vec<String> {
@@ -60,15 +60,15 @@ fn rejected(disk: &SimFs) -> WalError {
 #[test]
 fn a_torn_tail_is_truncated_and_described() {
     let disk = SimFs::new(1);
-    let (log, mut worker, acknowledged) = written(&disk);
+    let (wal, mut worker, acknowledged) = written(&disk);
     let name = active(&disk);
     let synced = written_end(&disk, &name);
-    log.append(entries(1, 60..63, 120), expect_ok());
+    wal.append(entries(1, 60..63, 120), expect_ok());
     worker.run_once();
     // The second of the three entries did not reach the disk.
     disk.flip(&name, synced + 29 + 149 + 100, 3).unwrap();
 
-    let (log, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
 
     let torn_tail = recovered.torn_tail.expect("the tail is truncated");
     assert!(torn_tail.file.ends_with(&name), "{torn_tail}");
@@ -78,17 +78,17 @@ fn a_torn_tail_is_truncated_and_described() {
     );
     assert!(torn_tail.to_string().contains("checksum"), "{torn_tail}");
     assert_eq!(recovered.last, Some(id(1, 60)));
-    assert_eq!(log.entries(0..60, usize::MAX).unwrap(), acknowledged);
+    assert_eq!(wal.entries(0..60, usize::MAX).unwrap(), acknowledged);
     // The truncated entries never reappear.
-    log.append(entries(2, 61..62, 120), expect_ok());
+    wal.append(entries(2, 61..62, 120), expect_ok());
     worker.run_once();
-    let (log, _, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, _, recovered) = open(&disk, &options(SEGMENT)).unwrap();
     assert_eq!(
         (recovered.last, recovered.torn_tail),
         (Some(id(2, 61)), None)
     );
     assert_eq!(
-        log.entries(61..62, usize::MAX).unwrap(),
+        wal.entries(61..62, usize::MAX).unwrap(),
         entries(2, 61..62, 120)
     );
 }
@@ -138,9 +138,9 @@ fn a_flipped_bit_anywhere_is_detected_or_harmless() {
                     );
                     detected += 1;
                 }
-                Ok((log, _, recovered)) => {
+                Ok((wal, _, recovered)) => {
                     assert_eq!(recovered.vote, Some(VOTE), "{name} {offset}");
-                    assert_eq!(all(&log).unwrap(), acknowledged, "{name} {offset}");
+                    assert_eq!(all(&wal).unwrap(), acknowledged, "{name} {offset}");
                     harmless += 1;
                 }
             }
@@ -155,16 +155,16 @@ fn a_flipped_bit_anywhere_is_detected_or_harmless() {
 #[test]
 fn a_flipped_bit_without_a_sync_marker_costs_at_most_the_last_batch() {
     let disk = SimFs::new(1);
-    let (log, mut worker, acknowledged) = written(&disk);
-    log.append(entries(1, 60..61, 120), expect_ok());
+    let (wal, mut worker, acknowledged) = written(&disk);
+    wal.append(entries(1, 60..61, 120), expect_ok());
     worker.run_once();
     let name = active(&disk);
     for offset in 0..written_end(&disk, &name) {
         let flipped = disk.fork(1);
         flipped.flip(&name, offset, 1).unwrap();
-        if let Ok((log, _, recovered)) = open(&flipped, &options(SEGMENT)) {
+        if let Ok((wal, _, recovered)) = open(&flipped, &options(SEGMENT)) {
             assert_eq!(
-                log.entries(0..60, usize::MAX).unwrap(),
+                wal.entries(0..60, usize::MAX).unwrap(),
                 acknowledged,
                 "{offset}"
             );
@@ -203,20 +203,20 @@ fn the_error_names_a_missing_segment() {
 #[test]
 fn a_segment_that_a_purge_left_behind_is_not_an_error() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = written(&disk);
+    let (wal, mut worker, _) = written(&disk);
     let (first, second) = (segments(&disk)[0].clone(), segments(&disk)[1].clone());
     let kept = disk.contents(&first).unwrap();
-    log.purge(id(1, 55), expect_ok());
+    wal.purge(id(1, 55), expect_ok());
     worker.run_once();
     assert!(!disk.list().unwrap().contains(&second));
     // The removal of the first did not reach the disk, that of the second did.
     disk.create(&first).unwrap().write_at(0, &kept).unwrap();
 
-    let (log, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
 
     assert_eq!(recovered.last_purged, Some(id(1, 55)));
-    assert_eq!(all(&log).unwrap(), entries(1, 56..60, 120));
-    log.append(entries(1, 60..61, 1), expect_ok());
+    assert_eq!(all(&wal).unwrap(), entries(1, 56..60, 120));
+    wal.append(entries(1, 60..61, 1), expect_ok());
     worker.run_once();
     assert!(
         !disk.list().unwrap().contains(&first),
@@ -228,9 +228,9 @@ fn a_segment_that_a_purge_left_behind_is_not_an_error() {
 fn a_segment_of_another_history_is_rejected() {
     let (disk, other) = (SimFs::new(1), SimFs::new(1));
     let (_log, _worker, _) = written(&disk);
-    let (log, mut worker, _) = open(&other, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&other, &options(SEGMENT)).unwrap();
     for start in (0..60).step_by(6) {
-        log.append(entries(2, start..start + 6, 120), expect_ok());
+        wal.append(entries(2, start..start + 6, 120), expect_ok());
         worker.run_once();
     }
     let second = segments(&disk)[1].clone();
@@ -264,16 +264,16 @@ fn a_shortened_segment_is_rejected() {
 #[test]
 fn after_a_failed_sync_every_call_fails_and_nothing_is_retried() {
     let disk = SimFs::new(1);
-    let (log, mut worker, acknowledged) = written(&disk);
+    let (wal, mut worker, acknowledged) = written(&disk);
     let results = Results::default();
     disk.fail_sync_after(0);
-    log.append(entries(1, 60..61, 10), results.done(0));
-    log.save_vote(VOTE, results.done(1));
+    wal.append(entries(1, 60..61, 10), results.done(0));
+    wal.save_vote(VOTE, results.done(1));
     worker.run_once();
     let operations = disk.operations();
-    log.append(entries(1, 61..62, 10), results.done(2));
-    log.purge(id(1, 3), results.done(3));
-    log.truncate_after(Some(id(1, 59)), results.done(4));
+    wal.append(entries(1, 61..62, 10), results.done(2));
+    wal.purge(id(1, 3), results.done(3));
+    wal.truncate_after(Some(id(1, 59)), results.done(4));
     worker.run_once();
     worker.write_marker();
     assert_eq!(
@@ -281,40 +281,40 @@ fn after_a_failed_sync_every_call_fails_and_nothing_is_retried() {
         [(0, false), (1, false), (2, false), (3, false), (4, false)]
     );
     assert_eq!(disk.operations(), operations, "the disk is left alone");
-    assert!(matches!(log.wait_synced(60), Err(WalError::Stopped(_))));
+    assert!(matches!(wal.wait_synced(60), Err(WalError::Stopped(_))));
     assert_eq!(
-        log.entries(0..60, usize::MAX).unwrap(),
+        wal.entries(0..60, usize::MAX).unwrap(),
         acknowledged,
         "what was acknowledged can be read"
     );
     disk.crash();
-    let (log, _, _) = open(&disk, &options(SEGMENT)).unwrap();
-    assert_eq!(log.entries(0..60, usize::MAX).unwrap(), acknowledged);
+    let (wal, _, _) = open(&disk, &options(SEGMENT)).unwrap();
+    assert_eq!(wal.entries(0..60, usize::MAX).unwrap(), acknowledged);
 }
 
 #[test]
 fn a_full_disk_fails_appends_but_loses_no_acknowledged_entry() {
     let disk = SimFs::new(1);
-    let (log, mut worker, acknowledged) = written(&disk);
+    let (wal, mut worker, acknowledged) = written(&disk);
     disk.set_capacity(Some(5 * 4096));
     let results = Results::default();
     let mut index = 60;
-    while log.failure().is_none() {
-        log.append(entries(1, index..index + 1, 120), results.done(0));
+    while wal.failure().is_none() {
+        wal.append(entries(1, index..index + 1, 120), results.done(0));
         worker.run_once();
         index += 1;
     }
     assert_eq!(
-        log.failure().unwrap().kind(),
+        wal.failure().unwrap().kind(),
         std::io::ErrorKind::StorageFull
     );
     let succeeded = results.taken().iter().filter(|(_, is_ok)| *is_ok).count() as u64;
     disk.crash();
     disk.set_capacity(None);
-    let (log, _, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, _, _) = open(&disk, &options(SEGMENT)).unwrap();
     let expected = [acknowledged, entries(1, 60..60 + succeeded, 120)].concat();
     assert_eq!(
-        log.entries(0..60 + succeeded, usize::MAX).unwrap(),
+        wal.entries(0..60 + succeeded, usize::MAX).unwrap(),
         expected
     );
 }
@@ -322,28 +322,28 @@ fn a_full_disk_fails_appends_but_loses_no_acknowledged_entry() {
 #[test]
 fn an_unreadable_or_changed_entry_is_an_error_and_never_a_short_read() {
     let disk = SimFs::new(1);
-    let (log, _worker, _) = written(&disk);
-    drop(log);
+    let (wal, _worker, _) = written(&disk);
+    drop(wal);
     let options = WalOptions {
         tail_bytes: 0,
         ..options(SEGMENT)
     };
-    let (log, _worker, _) = open(&disk, &options).unwrap();
+    let (wal, _worker, _) = open(&disk, &options).unwrap();
     let first = segments(&disk)[0].clone();
     disk.make_unreadable(Some(&first));
     assert!(matches!(
-        log.entries(0..3, usize::MAX),
+        wal.entries(0..3, usize::MAX),
         Err(WalError::Io { .. })
     ));
     disk.make_unreadable(None);
     disk.flip(&first, 400, 0).unwrap();
-    let error = log.entries(0..30, usize::MAX).unwrap_err();
+    let error = wal.entries(0..30, usize::MAX).unwrap_err();
     assert!(
         matches!(error, WalError::Corrupt { .. }) && error.to_string().contains(&first),
         "{error}"
     );
     assert_eq!(
-        log.entries(30..60, usize::MAX).unwrap(),
+        wal.entries(30..60, usize::MAX).unwrap(),
         entries(1, 30..60, 120)
     );
 }
@@ -351,8 +351,8 @@ fn an_unreadable_or_changed_entry_is_an_error_and_never_a_short_read() {
 #[test]
 fn the_dump_continues_after_corruption_and_changes_nothing() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = written(&disk);
-    log.append(entries(1, 60..63, 120), expect_ok());
+    let (wal, mut worker, _) = written(&disk);
+    wal.append(entries(1, 60..63, 120), expect_ok());
     worker.run_once();
     let (first, last) = (segments(&disk)[0].clone(), active(&disk));
     disk.flip(&first, 400, 0).unwrap();
@@ -368,11 +368,11 @@ fn the_dump_continues_after_corruption_and_changes_nothing() {
     let items: Vec<_> = dump::read(&disk).unwrap().collect();
 
     let mut read: Vec<u64> = Vec::new();
-    let (mut damage, mut torn, mut votes, mut seals) = (Vec::new(), Vec::new(), 0, 0);
+    let (mut corruptions, mut torn, mut votes, mut seals) = (Vec::new(), Vec::new(), 0, 0);
     for item in &items {
         match &item.content {
             Content::Entry { id, .. } => read.push(id.index),
-            Content::Corruption { .. } => damage.push((item.segment.clone(), item.offset)),
+            Content::Corruption { .. } => corruptions.push((item.segment.clone(), item.offset)),
             Content::TornTail { .. } => torn.push(item.segment.clone()),
             Content::Vote(vote) => {
                 assert_eq!(*vote, VOTE);
@@ -382,8 +382,8 @@ fn the_dump_continues_after_corruption_and_changes_nothing() {
             _ => {}
         }
     }
-    assert_eq!(damage.len(), 1, "{damage:?}");
-    assert_eq!((&damage[0].0, &torn), (&first, &vec![last]));
+    assert_eq!(corruptions.len(), 1, "{corruptions:?}");
+    assert_eq!((&corruptions[0].0, &torn), (&first, &vec![last]));
     assert_eq!((votes, seals), (1, segments(&disk).len() - 2));
     assert_eq!(
         read.len(),

@@ -25,14 +25,14 @@ fn log_options() -> WalOptions {
 
 /// Writes every record type into two segments and a preallocated one, all acknowledged and followed by a sync marker.
 fn written(disk: &SimFs) -> (Wal, Worker) {
-    let (log, mut worker, _) = open(disk, &log_options()).expect("the log opens");
+    let (wal, mut worker, _) = open(disk, &log_options()).expect("the log opens");
     let vote = |term| Vote {
         term,
         voted_for: Some(3),
         committed: true,
     };
-    log.save_vote(vote(1), expect_ok());
-    log.append(entries(1, 0..3, 200), expect_ok());
+    wal.save_vote(vote(1), expect_ok());
+    wal.append(entries(1, 0..3, 200), expect_ok());
     worker.run_once();
     let membership = Membership {
         voters: vec![[1, 2].into()],
@@ -43,19 +43,19 @@ fn written(disk: &SimFs) -> (Wal, Worker) {
         id: id(1, index),
         payload,
     });
-    log.append(special.collect(), expect_ok());
-    log.append(entries(1, 5..9, 300), expect_ok());
+    wal.append(special.collect(), expect_ok());
+    wal.append(entries(1, 5..9, 300), expect_ok());
     worker.run_once();
-    log.truncate_after(Some(id(1, 7)), expect_ok());
-    log.save_vote(vote(2), expect_ok());
-    log.append(entries(2, 8..13, 300), expect_ok());
-    log.purge(id(1, 1), expect_ok());
-    log.save_committed(id(1, 7));
+    wal.truncate_after(Some(id(1, 7)), expect_ok());
+    wal.save_vote(vote(2), expect_ok());
+    wal.append(entries(2, 8..13, 300), expect_ok());
+    wal.purge(id(1, 1), expect_ok());
+    wal.save_committed(id(1, 7));
     worker.run_once();
-    log.append(entries(2, 13..15, 100), expect_ok());
+    wal.append(entries(2, 13..15, 100), expect_ok());
     worker.run_once();
     worker.write_marker();
-    (log, worker)
+    (wal, worker)
 }
 
 fn segments(disk: &SimFs) -> Vec<(String, usize)> {
@@ -94,9 +94,9 @@ fn for_each_bit(disk: &SimFs, check: &(dyn Fn(&str, usize, u8) + Sync)) -> u64 {
 #[test]
 fn a_flipped_bit_is_rejected_at_the_start_or_changes_nothing() {
     let disk = SimFs::new(1);
-    let (log, worker) = written(&disk);
-    let expected = Model::read(&log).expect("the log can be read");
-    drop((log, worker));
+    let (wal, worker) = written(&disk);
+    let expected = Model::read(&wal).expect("the log can be read");
+    drop((wal, worker));
     let (rejected, torn_tail, clean) = (AtomicU64::new(0), AtomicU64::new(0), AtomicU64::new(0));
     let flips = for_each_bit(&disk, &|name, byte, bit| {
         let what = format!("{name}, byte {byte}, bit {bit}");
@@ -122,9 +122,9 @@ fn a_flipped_bit_is_rejected_at_the_start_or_changes_nothing() {
                     "{what}: {error}, but not in the dump"
                 );
             }
-            Ok((log, _worker, recovered)) => {
+            Ok((wal, _worker, recovered)) => {
                 assert_eq!(
-                    Model::read(&log).expect("it can be read"),
+                    Model::read(&wal).expect("it can be read"),
                     expected,
                     "{what}"
                 );
@@ -149,14 +149,14 @@ fn a_flipped_bit_is_rejected_at_the_start_or_changes_nothing() {
 #[test]
 fn a_bit_flipped_under_a_running_log_is_never_served() {
     let disk = SimFs::new(1);
-    let (log, _worker) = written(&disk);
-    let expected = all(&log).expect("the log can be read");
+    let (wal, _worker) = written(&disk);
+    let expected = all(&wal).expect("the log can be read");
     let (mut rejected, mut harmless) = (0, 0);
     for (name, size) in segments(&disk) {
         for bit in 0..size * 8 {
             disk.flip(&name, bit / 8, (bit % 8) as u8)
                 .expect("it is there");
-            match all(&log) {
+            match all(&wal) {
                 Err(error) => {
                     assert!(matches!(error, WalError::Corrupt { .. }), "{error}");
                     assert!(error.to_string().contains(&name), "{error}");

@@ -16,20 +16,20 @@ const SEGMENT: u64 = 4096;
 fn a_fresh_log_is_empty() {
     let disk = SimFs::new(1);
     for _ in 0..3 {
-        let (log, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+        let (wal, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
         assert_eq!(recovered, Default::default());
         assert_eq!(
-            (log.last(), log.vote(), log.committed(), log.synced_index()),
+            (wal.last(), wal.vote(), wal.committed(), wal.synced_index()),
             (None, None, None, None)
         );
-        assert!(log.entries(0..0, 0).unwrap().is_empty());
+        assert!(wal.entries(0..0, 0).unwrap().is_empty());
     }
 }
 
 #[test]
 fn every_kind_of_payload_is_read_back_as_written() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     let membership = Membership {
         voters: vec![BTreeSet::from([1, 2, u64::MAX]), BTreeSet::from([1])],
         members: BTreeSet::from([1, 2, 7, u64::MAX]),
@@ -47,31 +47,31 @@ fn every_kind_of_payload_is_read_back_as_written() {
             payload,
         })
         .collect();
-    log.append(written.clone(), expect_ok());
+    wal.append(written.clone(), expect_ok());
     assert_eq!(
-        all(&log).unwrap(),
+        all(&wal).unwrap(),
         written,
         "entries can be read before they are written"
     );
     worker.run_once();
 
-    let (log, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
 
     assert_eq!(recovered.last, Some(id(1, 3)));
-    assert_eq!(all(&log).unwrap(), written);
+    assert_eq!(all(&wal).unwrap(), written);
 }
 
 #[test]
 fn vote_committed_truncation_and_purge_are_recovered() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     let vote = Vote {
         term: 2,
         voted_for: Some(0x3e),
         committed: true,
     };
-    log.append(entries(1, 0..10, 50), expect_ok());
-    log.save_vote(
+    wal.append(entries(1, 0..10, 50), expect_ok());
+    wal.save_vote(
         Vote {
             term: 1,
             voted_for: None,
@@ -79,14 +79,14 @@ fn vote_committed_truncation_and_purge_are_recovered() {
         },
         expect_ok(),
     );
-    log.truncate_after(Some(id(1, 6)), expect_ok());
-    log.append(entries(2, 7..9, 50), expect_ok());
-    log.save_vote(vote, expect_ok());
-    log.purge(id(1, 2), expect_ok());
-    log.save_committed(id(1, 5));
+    wal.truncate_after(Some(id(1, 6)), expect_ok());
+    wal.append(entries(2, 7..9, 50), expect_ok());
+    wal.save_vote(vote, expect_ok());
+    wal.purge(id(1, 2), expect_ok());
+    wal.save_committed(id(1, 5));
     assert_eq!(worker.run_once(), 6);
 
-    let (log, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
 
     assert_eq!(
         (recovered.vote, recovered.last_purged),
@@ -97,9 +97,9 @@ fn vote_committed_truncation_and_purge_are_recovered() {
         (Some(id(2, 8)), Some(id(1, 5)))
     );
     assert_eq!(recovered.torn_tail, None);
-    assert_eq!((log.range(), log.synced_index()), (3..9, Some(8)));
+    assert_eq!((wal.range(), wal.synced_index()), (3..9, Some(8)));
     assert_eq!(
-        all(&log).unwrap(),
+        all(&wal).unwrap(),
         [entries(1, 3..7, 50), entries(2, 7..9, 50)].concat()
     );
 }
@@ -107,16 +107,16 @@ fn vote_committed_truncation_and_purge_are_recovered() {
 #[test]
 fn a_sync_marker_saves_the_committed_id_but_never_one_after_the_last_entry() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    log.append(entries(1, 0..3, 10), expect_ok());
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    wal.append(entries(1, 0..3, 10), expect_ok());
     worker.run_once();
-    log.save_committed(id(1, 7));
+    wal.save_committed(id(1, 7));
     assert_eq!(worker.run_once(), 0, "it has no sync of its own");
     worker.write_marker();
 
-    let (log, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
     assert_eq!(recovered.committed, Some(id(1, 2)));
-    log.append(entries(2, 3..10, 10), expect_ok());
+    wal.append(entries(2, 3..10, 10), expect_ok());
     worker.run_once();
 
     let (_, _, recovered) = open(&disk, &options(SEGMENT)).unwrap();
@@ -130,77 +130,77 @@ fn a_sync_marker_saves_the_committed_id_but_never_one_after_the_last_entry() {
 #[test]
 fn after_a_purge_beyond_its_last_entry_the_log_is_empty_and_continues_there() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    log.append(entries(1, 0..5, 10), expect_ok());
-    log.purge(id(3, 99), expect_ok());
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    wal.append(entries(1, 0..5, 10), expect_ok());
+    wal.purge(id(3, 99), expect_ok());
     assert_eq!(
-        (log.last(), log.range(), log.synced_index()),
+        (wal.last(), wal.range(), wal.synced_index()),
         (Some(id(3, 99)), 100..100, Some(99))
     );
-    log.append(entries(3, 100..102, 10), expect_ok());
+    wal.append(entries(3, 100..102, 10), expect_ok());
     worker.run_once();
 
-    let (log, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
 
     assert_eq!(
         (recovered.last, recovered.last_purged),
         (Some(id(3, 101)), Some(id(3, 99)))
     );
-    assert_eq!(all(&log).unwrap(), entries(3, 100..102, 10));
-    assert_eq!(log.entry_id(99).unwrap(), Some(id(3, 99)));
-    assert_eq!(log.entry_id(101).unwrap(), Some(id(3, 101)));
-    assert_eq!(log.entry_id(102).unwrap(), None);
+    assert_eq!(all(&wal).unwrap(), entries(3, 100..102, 10));
+    assert_eq!(wal.entry_id(99).unwrap(), Some(id(3, 99)));
+    assert_eq!(wal.entry_id(101).unwrap(), Some(id(3, 101)));
+    assert_eq!(wal.entry_id(102).unwrap(), None);
 }
 
 #[test]
 fn a_log_with_many_segments_is_recovered_and_a_purge_removes_whole_segments() {
     let disk = SimFs::new(1);
     let options = options(SEGMENT);
-    let (log, mut worker, _) = open(&disk, &options).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options).unwrap();
     for start in (0..200).step_by(10) {
-        log.append(entries(1, start..start + 10, 100), expect_ok());
+        wal.append(entries(1, start..start + 10, 100), expect_ok());
         worker.run_once();
     }
     let before = disk.list().unwrap().len();
     assert!(before > 5, "{before} segments");
 
-    let (log, mut worker, recovered) = open(&disk, &options).unwrap();
+    let (wal, mut worker, recovered) = open(&disk, &options).unwrap();
     assert_eq!(recovered.last, Some(id(1, 199)));
-    assert_eq!(all(&log).unwrap(), entries(1, 0..200, 100));
-    log.purge(id(1, 180), expect_ok());
+    assert_eq!(all(&wal).unwrap(), entries(1, 0..200, 100));
+    wal.purge(id(1, 180), expect_ok());
     worker.run_once();
     let after = disk.list().unwrap().len();
     assert!(after < before && after <= 3, "{after} segments left");
-    assert_eq!(all(&log).unwrap(), entries(1, 181..200, 100));
+    assert_eq!(all(&wal).unwrap(), entries(1, 181..200, 100));
 
-    let (log, _worker, recovered) = open(&disk, &options).unwrap();
+    let (wal, _worker, recovered) = open(&disk, &options).unwrap();
     assert_eq!(recovered.last_purged, Some(id(1, 180)));
-    assert_eq!(all(&log).unwrap(), entries(1, 181..200, 100));
+    assert_eq!(all(&wal).unwrap(), entries(1, 181..200, 100));
 }
 
 #[test]
 fn an_entry_larger_than_a_segment_is_kept() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     let written = vec![
         entry(1, 0, 10),
         entry(1, 1, 30_000),
         entry(1, 2, 10),
         entry(1, 3, 50_000),
     ];
-    log.append(written.clone(), expect_ok());
+    wal.append(written.clone(), expect_ok());
     worker.run_once();
 
-    let (log, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    assert_eq!(all(&log).unwrap(), written);
+    let (wal, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    assert_eq!(all(&wal).unwrap(), written);
 }
 
 #[test]
 fn the_next_segment_is_created_in_advance() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     // Opening does not wait for it; the first step of the worker does.
-    log.append(entries(1, 0..3, 100), expect_ok());
+    wal.append(entries(1, 0..3, 100), expect_ok());
     worker.run_once();
     for start in (3..60).step_by(3) {
         let last = disk.list().unwrap().into_iter().max().unwrap();
@@ -208,7 +208,7 @@ fn the_next_segment_is_created_in_advance() {
             disk.contents(&last).unwrap().iter().all(|byte| *byte == 0),
             "{last} is in use already"
         );
-        log.append(entries(1, start..start + 3, 100), expect_ok());
+        wal.append(entries(1, start..start + 3, 100), expect_ok());
         worker.run_once();
     }
 }
@@ -216,8 +216,8 @@ fn the_next_segment_is_created_in_advance() {
 #[test]
 fn the_first_segments_double_until_they_have_the_full_size() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
-    log.append(entries(1, 0..5, 1 << 20), expect_ok());
+    let (wal, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
+    wal.append(entries(1, 0..5, 1 << 20), expect_ok());
     worker.run_once();
     let mut names = disk.list().unwrap();
     names.sort();
@@ -228,13 +228,13 @@ fn the_first_segments_double_until_they_have_the_full_size() {
 #[test]
 fn an_entry_that_is_too_large_for_a_first_segment_gets_one_of_the_full_size() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(12 << 20)).unwrap();
     for (indexes, size) in [(0..1, 100), (1..2, 9 << 20)] {
-        log.append(entries(1, indexes, size), expect_ok());
+        wal.append(entries(1, indexes, size), expect_ok());
         worker.run_once();
     }
     assert_eq!(disk.contents("0000000002.wal").unwrap().len(), 12 << 20);
-    drop((log, worker));
+    drop((wal, worker));
     open(&disk, &options(12 << 20)).unwrap();
 }
 
@@ -243,10 +243,10 @@ fn a_restart_clears_stray_bytes_anywhere_in_a_large_next_segment() {
     const LARGE: usize = 600 << 10;
     for at in [0, (256 << 10) - 1, 256 << 10, LARGE - 1] {
         let disk = SimFs::new(1);
-        let (log, mut worker, _) = open(&disk, &options(LARGE as u64)).unwrap();
-        log.append(entries(1, 0..3, 100), expect_ok());
+        let (wal, mut worker, _) = open(&disk, &options(LARGE as u64)).unwrap();
+        wal.append(entries(1, 0..3, 100), expect_ok());
         worker.run_once();
-        drop((log, worker));
+        drop((wal, worker));
         let next = disk.list().unwrap().into_iter().max().unwrap();
         disk.flip(&next, at, 0).unwrap();
         open(&disk, &options(LARGE as u64)).unwrap();
@@ -257,7 +257,7 @@ fn a_restart_clears_stray_bytes_anywhere_in_a_large_next_segment() {
 #[test]
 fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(
+    let (wal, mut worker, _) = open(
         &disk,
         &WalOptions {
             tail_bytes: 2000,
@@ -266,10 +266,10 @@ fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
     )
     .unwrap();
     for start in (0..100).step_by(4) {
-        log.append(entries(1, start..start + 4, 100), expect_ok());
+        wal.append(entries(1, start..start + 4, 100), expect_ok());
         worker.run_once();
     }
-    let read = |range, max_bytes| log.entries(range, max_bytes).unwrap();
+    let read = |range, max_bytes| wal.entries(range, max_bytes).unwrap();
     assert_eq!(
         read(0..100, usize::MAX),
         entries(1, 0..100, 100),
@@ -283,9 +283,9 @@ fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
     );
     assert_eq!(read(97..100, 299), entries(1, 97..99, 100), "from memory");
     assert_eq!(read(50..90, 0), entries(1, 50..51, 100), "one at least");
-    log.purge(id(1, 9), expect_ok());
+    wal.purge(id(1, 9), expect_ok());
     for range in [0..20, 9..10, 90..101, 100..101, 200..300] {
-        let error = log.entries(range.clone(), usize::MAX).unwrap_err();
+        let error = wal.entries(range.clone(), usize::MAX).unwrap_err();
         assert!(
             matches!(
                 error,
@@ -302,14 +302,14 @@ fn reads_return_all_entries_unless_the_byte_limit_stops_them() {
 
 #[test]
 fn entries_that_are_replaced_during_a_sync_do_not_count_as_synced() {
-    let log: Arc<OnceLock<Wal>> = Arc::default();
-    let (other, calls) = (Arc::clone(&log), AtomicU64::new(0));
+    let wal: Arc<OnceLock<Wal>> = Arc::default();
+    let (other, calls) = (Arc::clone(&wal), AtomicU64::new(0));
     let around_sync = move |sync: &mut dyn FnMut() -> std::io::Result<()>| {
-        if let Some(log) = other.get()
+        if let Some(wal) = other.get()
             && calls.fetch_add(1, Ordering::Relaxed) == 0
         {
-            log.truncate_after(Some(id(1, 1)), expect_ok());
-            log.append(entries(2, 2..4, 10), expect_ok());
+            wal.truncate_after(Some(id(1, 1)), expect_ok());
+            wal.append(entries(2, 2..4, 10), expect_ok());
         }
         sync()
     };
@@ -322,20 +322,20 @@ fn entries_that_are_replaced_during_a_sync_do_not_count_as_synced() {
         },
     )
     .unwrap();
-    let log = log.get_or_init(|| opened);
-    log.append(entries(1, 0..4, 10), expect_ok());
+    let wal = wal.get_or_init(|| opened);
+    wal.append(entries(1, 0..4, 10), expect_ok());
 
     worker.run_once();
-    assert_eq!((log.last(), log.synced_index()), (Some(id(2, 3)), Some(1)));
+    assert_eq!((wal.last(), wal.synced_index()), (Some(id(2, 3)), Some(1)));
     assert_eq!(
-        all(log).unwrap(),
+        all(wal).unwrap(),
         [entries(1, 0..2, 10), entries(2, 2..4, 10)].concat()
     );
 
     worker.run_once();
-    assert_eq!(log.synced_index(), Some(3));
+    assert_eq!(wal.synced_index(), Some(3));
     assert_eq!(
-        all(log).unwrap(),
+        all(wal).unwrap(),
         [entries(1, 0..2, 10), entries(2, 2..4, 10)].concat()
     );
 }
@@ -343,61 +343,61 @@ fn entries_that_are_replaced_during_a_sync_do_not_count_as_synced() {
 #[test]
 fn a_queued_purge_removes_no_segment_that_the_durable_log_still_needs() {
     let disk = SimFs::new(1);
-    let log: Arc<OnceLock<Wal>> = Arc::default();
-    let (other, is_purging) = (Arc::clone(&log), Arc::new(AtomicBool::new(false)));
+    let wal: Arc<OnceLock<Wal>> = Arc::default();
+    let (other, is_purging) = (Arc::clone(&wal), Arc::new(AtomicBool::new(false)));
     let purge_now = Arc::clone(&is_purging);
     let around_sync = move |sync: &mut dyn FnMut() -> std::io::Result<()>| {
-        if let Some(log) = other.get()
+        if let Some(wal) = other.get()
             && purge_now.swap(false, Ordering::Relaxed)
         {
-            log.purge(id(1, 90), Box::new(|_| {}));
+            wal.purge(id(1, 90), Box::new(|_| {}));
         }
         sync()
     };
     let fs = observed(Arc::new(disk.clone()), Arc::new(around_sync));
     let (opened, mut worker, _) = Wal::open(fs, options(SEGMENT)).unwrap();
-    let log = log.get_or_init(|| opened);
+    let wal = wal.get_or_init(|| opened);
     for start in (0..100).step_by(10) {
-        log.append(entries(1, start..start + 10, 100), expect_ok());
+        wal.append(entries(1, start..start + 10, 100), expect_ok());
         worker.run_once();
     }
     is_purging.store(true, Ordering::Relaxed);
-    log.purge(id(1, 10), expect_ok());
+    wal.purge(id(1, 10), expect_ok());
     worker.run_once();
-    assert_eq!(log.last_purged(), Some(id(1, 90)));
+    assert_eq!(wal.last_purged(), Some(id(1, 90)));
     disk.crash();
 
-    let (log, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, _worker, recovered) = open(&disk, &options(SEGMENT)).unwrap();
     assert_eq!(recovered.last_purged, Some(id(1, 10)));
-    assert_eq!(all(&log).unwrap(), entries(1, 11..100, 100));
+    assert_eq!(all(&wal).unwrap(), entries(1, 11..100, 100));
 }
 
 #[test]
 fn bytes_since_counts_what_a_restart_would_replay() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     for start in (0..100).step_by(10) {
-        log.append(entries(1, start..start + 10, 100), expect_ok());
+        wal.append(entries(1, start..start + 10, 100), expect_ok());
         worker.run_once();
     }
-    let behind_half = log.bytes_since(49);
+    let behind_half = wal.bytes_since(49);
     assert!(
         (50 * 129..50 * 129 + 1000).contains(&behind_half),
         "{behind_half}"
     );
-    assert_eq!(log.bytes_since(99), 0);
-    let (log, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    let again = log.bytes_since(49);
+    assert_eq!(wal.bytes_since(99), 0);
+    let (wal, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let again = wal.bytes_since(49);
     assert!((behind_half..behind_half + 100).contains(&again), "{again}");
 }
 
 #[test]
 fn callbacks_come_in_order_after_the_sync() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     let results = Results::default();
-    log.append(entries(1, 0..3, 10), results.done(0));
-    log.save_vote(
+    wal.append(entries(1, 0..3, 10), results.done(0));
+    wal.save_vote(
         Vote {
             term: 1,
             voted_for: Some(1),
@@ -405,32 +405,32 @@ fn callbacks_come_in_order_after_the_sync() {
         },
         results.done(1),
     );
-    log.append(Vec::new(), results.done(2));
-    log.truncate_after(Some(id(1, 1)), results.done(3));
-    log.purge(id(1, 0), results.done(4));
+    wal.append(Vec::new(), results.done(2));
+    wal.truncate_after(Some(id(1, 1)), results.done(3));
+    wal.purge(id(1, 0), results.done(4));
     assert_eq!(results.taken(), []);
-    assert_eq!(log.synced_index(), Some(0), "purged entries need no sync");
+    assert_eq!(wal.synced_index(), Some(0), "purged entries need no sync");
     assert_eq!(worker.run_once(), 5);
     assert_eq!(
         results.taken(),
         [(0, true), (1, true), (2, true), (3, true), (4, true)]
     );
-    assert_eq!(log.synced_index(), Some(1));
+    assert_eq!(wal.synced_index(), Some(1));
     assert_eq!(worker.run_once(), 0);
 }
 
 #[test]
 fn an_append_that_leaves_a_gap_is_rejected_and_stops_the_log() {
     let disk = SimFs::new(1);
-    let (log, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    let (wal, mut worker, _) = open(&disk, &options(SEGMENT)).unwrap();
     let results = Results::default();
-    log.append(entries(1, 0..3, 10), results.done(0));
-    log.append(entries(1, 4..5, 10), results.done(1));
-    log.append(entries(1, 3..4, 10), results.done(2));
+    wal.append(entries(1, 0..3, 10), results.done(0));
+    wal.append(entries(1, 4..5, 10), results.done(1));
+    wal.append(entries(1, 3..4, 10), results.done(2));
     assert_eq!(results.taken(), [(1, false), (2, false)]);
     worker.run_once();
     assert_eq!(results.taken(), [(0, true)]);
-    assert!(log.failure().is_some());
+    assert!(wal.failure().is_some());
 }
 
 #[test]

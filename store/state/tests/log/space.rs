@@ -85,70 +85,70 @@ impl WalFs for FullDisk {
 fn the_log_waits_while_the_disk_is_full_and_then_continues() {
     let disk = FullDisk::new();
     let open = || Wal::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
-    let (log, worker, _) = open();
+    let (wal, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    eventually("the next segment", || log.is_next_ready());
+    eventually("the next segment", || wal.is_next_ready());
 
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
     // Append more than this segment and the next one hold.
     eventually("the log to run out of segments", || {
-        log.append(entries(1, appended..appended + 1, 1000), results.done(0));
+        wal.append(entries(1, appended..appended + 1, 1000), results.done(0));
         appended += 1;
-        log.is_waiting_for_space()
+        wal.is_waiting_for_space()
     });
-    assert!(!log.is_next_ready());
+    assert!(!wal.is_next_ready());
     let acknowledged = results.taken().len() as u64;
-    assert!(acknowledged < appended && log.failure().is_none());
-    assert_eq!(log.synced_index(), acknowledged.checked_sub(1));
+    assert!(acknowledged < appended && wal.failure().is_none());
+    assert_eq!(wal.synced_index(), acknowledged.checked_sub(1));
     // Pending entries are not acknowledged, but can be read.
     eventually("several tries", || {
         disk.rejected.load(Ordering::Relaxed) > 2
     });
-    assert_eq!(all(&log).unwrap(), entries(1, 0..appended, 1000));
+    assert_eq!(all(&wal).unwrap(), entries(1, 0..appended, 1000));
     assert_eq!(results.taken().len(), 0);
 
     disk.fill(false);
-    log.wait_synced(appended - 1).unwrap();
-    assert!(!log.is_waiting_for_space());
-    eventually("the next segment", || log.is_next_ready());
-    log.append(entries(1, appended..appended + 40, 1000), results.done(0));
-    log.wait_synced(appended + 39).unwrap();
+    wal.wait_synced(appended - 1).unwrap();
+    assert!(!wal.is_waiting_for_space());
+    eventually("the next segment", || wal.is_next_ready());
+    wal.append(entries(1, appended..appended + 40, 1000), results.done(0));
+    wal.wait_synced(appended + 39).unwrap();
     assert!(results.taken().iter().all(|(_, is_ok)| *is_ok));
-    drop(log);
+    drop(wal);
     thread.join().unwrap();
-    let (log, _worker, recovered) = open();
+    let (wal, _worker, recovered) = open();
     assert_eq!(recovered.torn_tail, None);
-    assert_eq!(all(&log).unwrap(), entries(1, 0..appended + 40, 1000));
+    assert_eq!(all(&wal).unwrap(), entries(1, 0..appended + 40, 1000));
 }
 
 #[test]
 fn a_log_that_waits_for_space_can_be_closed() {
     let disk = FullDisk::new();
     let open = || Wal::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
-    let (log, worker, _) = open();
+    let (wal, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    eventually("the next segment", || log.is_next_ready());
+    eventually("the next segment", || wal.is_next_ready());
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
-    while !log.is_waiting_for_space() {
-        log.append(entries(1, appended..appended + 1, 1000), results.done(0));
+    while !wal.is_waiting_for_space() {
+        wal.append(entries(1, appended..appended + 1, 1000), results.done(0));
         appended += 1;
         std::thread::sleep(Duration::from_millis(1));
     }
-    log.close();
+    wal.close();
     thread.join().unwrap();
     let results = results.taken();
     let acknowledged = results.iter().filter(|(_, is_ok)| *is_ok).count() as u64;
     assert_eq!(results.len() as u64, appended, "every callback was called");
     assert!(acknowledged < appended);
-    drop(log);
+    drop(wal);
 
     disk.fill(false);
-    let (log, _worker, _) = open();
-    let kept = all(&log).unwrap();
+    let (wal, _worker, _) = open();
+    let kept = all(&wal).unwrap();
     assert!(kept.len() as u64 >= acknowledged);
     assert_eq!(kept, entries(1, 0..kept.len() as u64, 1000));
 }
@@ -157,40 +157,40 @@ fn a_log_that_waits_for_space_can_be_closed() {
 fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
     let disk = FullDisk::new();
     let open = || Wal::open(Arc::new(disk.clone()), options(16 << 10)).unwrap();
-    let (log, worker, _) = open();
+    let (wal, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    eventually("the next segment", || log.is_next_ready());
+    eventually("the next segment", || wal.is_next_ready());
     disk.fill(true);
     let results = Results::default();
     let mut appended = 0;
-    while !log.is_waiting_for_space() {
+    while !wal.is_waiting_for_space() {
         // So small that hardly a byte of the segment is left over.
-        log.append(entries(1, appended..appended + 1, 1), results.done(0));
+        wal.append(entries(1, appended..appended + 1, 1), results.done(0));
         appended += 1;
         if appended % 50 == 0 {
             std::thread::sleep(Duration::from_millis(1));
         }
     }
-    log.close();
+    wal.close();
     thread.join().unwrap();
-    drop(log);
+    drop(wal);
     for term in 2..6 {
-        let (log, worker, _) = open();
+        let (wal, worker, _) = open();
         let thread = std::thread::spawn(move || worker.run());
         let voted = Results::default();
         let vote = Vote {
             term,
             ..Vote::default()
         };
-        log.save_vote(vote, voted.done(0));
+        wal.save_vote(vote, voted.done(0));
         eventually("the vote", || {
             assert!(
-                !log.is_waiting_for_space(),
+                !wal.is_waiting_for_space(),
                 "the vote of term {term} waits for space"
             );
             !voted.taken().is_empty()
         });
-        log.close();
+        wal.close();
         thread.join().unwrap();
     }
 }
@@ -199,13 +199,13 @@ fn a_completely_full_log_opens_again_and_saves_votes_without_free_space() {
 fn the_first_writes_after_a_restart_do_not_wait_for_the_next_segment() {
     for _ in 0..50 {
         let fs = FullDisk::new();
-        let (log, worker, _) = crate::common::open(&fs, &options(1 << 20)).unwrap();
+        let (wal, worker, _) = crate::common::open(&fs, &options(1 << 20)).unwrap();
         // Queued before the worker starts, like the vote of a single-node cluster.
-        log.append(entries(1, 0..1, 10), crate::common::expect_ok());
+        wal.append(entries(1, 0..1, 10), crate::common::expect_ok());
         let thread = std::thread::spawn(move || worker.run());
         let writer = thread.thread().id();
-        log.wait_synced(0).unwrap();
-        log.close();
+        wal.wait_synced(0).unwrap();
+        wal.close();
         thread.join().unwrap();
         assert!(!fs.creators.lock().unwrap().contains(&writer));
     }

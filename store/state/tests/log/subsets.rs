@@ -33,10 +33,10 @@ fn log_options(blocks: u64) -> WalOptions {
 }
 
 fn reopened(disk: &SimFs, what: &str) -> (Wal, Worker, Model, bool) {
-    let (log, worker, recovered) =
+    let (wal, worker, recovered) =
         open(disk, &log_options(1)).unwrap_or_else(|error| panic!("{what}: {error}"));
-    let found = Model::read(&log).unwrap_or_else(|error| panic!("{what}: {error}"));
-    (log, worker, found, recovered.torn_tail.is_some())
+    let found = Model::read(&wal).unwrap_or_else(|error| panic!("{what}: {error}"));
+    (wal, worker, found, recovered.torn_tail.is_some())
 }
 
 /// A disk after a power failure, and the allowed states: those from the last acknowledged step on.
@@ -54,7 +54,7 @@ fn play(seed: u64, operation: u64) -> PowerFailure {
     disk.cut_power_after(operation);
     let mut model = Model::default();
     let (steps, acknowledged) = match open(&disk, &log_options(1 + seed % 2)) {
-        Ok((log, mut worker, _)) => run_until_crash(&log, &mut worker, &mut model, &mut random),
+        Ok((wal, mut worker, _)) => run_until_crash(&wal, &mut worker, &mut model, &mut random),
         Err(_) => (Vec::<Step>::new(), 0),
     };
     let mut state = Model::default();
@@ -137,7 +137,7 @@ fn check(
         drop(open(&disk, &log_options(2)));
         disk.crash();
     }
-    let (log, worker, found, is_torn) = reopened(&disk, what);
+    let (wal, worker, found, is_torn) = reopened(&disk, what);
     let is_allowed = cut.allowed.contains(&found);
     assert!(
         is_allowed,
@@ -149,17 +149,17 @@ fn check(
     coverage.purged += u64::from(found.purged.is_some());
     let names = holdfast_state::fs::WalFs::list(&disk).expect("the directory can be listed");
     coverage.segments = coverage.segments.max(names.len() as u64);
-    drop((log, worker));
+    drop((wal, worker));
 
     // What recovery truncated does not reappear.
     disk.restart();
-    let (log, mut worker, again, is_torn) = reopened(&disk, what);
+    let (wal, mut worker, again, is_torn) = reopened(&disk, what);
     assert!(!is_torn && again == found, "{what}: then found {again:?}");
     let start = found.next();
     let more = entries(1000, start..start + 2, random.random_range(0..40));
-    log.append(more.clone(), expect_ok());
+    wal.append(more.clone(), expect_ok());
     worker.run_once();
-    drop((log, worker));
+    drop((wal, worker));
     disk.crash_keeping(|_| false);
     let (.., after, _) = reopened(&disk, what);
     let mut expected = found;

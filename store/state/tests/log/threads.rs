@@ -12,19 +12,19 @@ use crate::common::{all, entries, expect_ok, id, options};
 fn closing_writes_everything_and_ends_the_worker() {
     let dir = tempfile::tempdir().unwrap();
     let open = || Wal::open(Arc::new(RealFs::new(dir.path())), options(1 << 20)).unwrap();
-    let (log, worker, _) = open();
+    let (wal, worker, _) = open();
     let thread = std::thread::spawn(move || worker.run());
-    log.append(entries(1, 0..1000, 100), expect_ok());
-    log.save_committed(id(1, 990));
-    drop(log);
+    wal.append(entries(1, 0..1000, 100), expect_ok());
+    wal.save_committed(id(1, 990));
+    drop(wal);
     thread.join().unwrap();
 
-    let (log, _worker, recovered) = open();
+    let (wal, _worker, recovered) = open();
     assert_eq!(
         (recovered.last, recovered.committed),
         (Some(id(1, 999)), Some(id(1, 990)))
     );
-    assert_eq!(all(&log).unwrap(), entries(1, 0..1000, 100));
+    assert_eq!(all(&wal).unwrap(), entries(1, 0..1000, 100));
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
         tail_bytes: 20_000,
         ..options(64 << 10)
     };
-    let (log, worker, _) = Wal::open(Arc::new(RealFs::new(dir.path())), options.clone()).unwrap();
+    let (wal, worker, _) = Wal::open(Arc::new(RealFs::new(dir.path())), options.clone()).unwrap();
     let writer = std::thread::spawn(move || worker.run());
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -42,8 +42,8 @@ fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
             scope.spawn(|| {
                 let mut reads = 0;
                 while reads == 0 || !is_over.load(Ordering::Relaxed) {
-                    let range = log.range();
-                    let Ok(found) = log.entries(range.clone(), 1 << 20) else {
+                    let range = wal.range();
+                    let Ok(found) = wal.entries(range.clone(), 1 << 20) else {
                         continue;
                     };
                     for (index, entry) in range.zip(&found) {
@@ -54,24 +54,24 @@ fn readers_see_whole_entries_while_the_log_is_written_purged_and_rolled_over() {
             });
         }
         for start in (0..4000).step_by(20) {
-            log.append(entries(1, start..start + 20, 200), expect_ok());
+            wal.append(entries(1, start..start + 20, 200), expect_ok());
             if start % 200 == 100 {
-                log.wait_synced(start + 19).unwrap();
+                wal.wait_synced(start + 19).unwrap();
             }
             if start % 1000 == 500 {
-                log.purge(id(1, start - 300), expect_ok());
+                wal.purge(id(1, start - 300), expect_ok());
             }
         }
-        log.wait_synced(3999).unwrap();
+        wal.wait_synced(3999).unwrap();
         is_over.store(true, Ordering::Relaxed);
     });
-    assert_eq!(log.range(), 3201..4000);
-    log.close();
+    assert_eq!(wal.range(), 3201..4000);
+    wal.close();
     writer.join().unwrap();
     // Segments that the preallocator had no time to remove are removed after a restart, here by the worker.
     let fs = Arc::new(RealFs::new(dir.path()));
-    let (log, mut worker, _) = Wal::open(fs, options).unwrap();
-    log.append(entries(1, 4000..4001, 200), expect_ok());
+    let (wal, mut worker, _) = Wal::open(fs, options).unwrap();
+    wal.append(entries(1, 4000..4001, 200), expect_ok());
     worker.run_once();
     let segments = std::fs::read_dir(dir.path()).unwrap().count();
     assert!(segments < 8, "{segments} segments left");
@@ -90,10 +90,10 @@ fn an_observer_sees_the_syncs_that_writes_wait_for() {
             sync()
         }),
     );
-    let (log, mut worker, _) = Wal::open(fs, options(4096)).unwrap();
+    let (wal, mut worker, _) = Wal::open(fs, options(4096)).unwrap();
     let opened = count.load(Ordering::Relaxed);
-    log.append(entries(1, 0..2, 10), expect_ok());
-    log.append(entries(1, 2..4, 10), expect_ok());
+    wal.append(entries(1, 0..2, 10), expect_ok());
+    wal.append(entries(1, 2..4, 10), expect_ok());
     worker.run_once();
     assert_eq!(count.load(Ordering::Relaxed), opened + 1);
 }

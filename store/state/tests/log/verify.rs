@@ -9,21 +9,21 @@ const SEGMENT: u64 = 4096;
 
 /// A log of several segments.
 fn written(disk: &SimFs) -> (Wal, Worker) {
-    let (log, mut worker, _) = open(disk, &options(SEGMENT)).expect("the log opens");
+    let (wal, mut worker, _) = open(disk, &options(SEGMENT)).expect("the log opens");
     for start in (0..60).step_by(6) {
-        log.append(entries(1, start..start + 6, 120), expect_ok());
+        wal.append(entries(1, start..start + 6, 120), expect_ok());
         worker.run_once();
     }
     worker.write_marker();
-    (log, worker)
+    (wal, worker)
 }
 
 /// Verifies everything in chunks and returns the number of bytes.
-fn verify(log: &Wal, budget: usize) -> Result<u64, WalError> {
+fn verify(wal: &Wal, budget: usize) -> Result<u64, WalError> {
     let mut position = WalPosition::default();
     let mut bytes = 0;
     loop {
-        let verified = log.verify(position, budget)?;
+        let verified = wal.verify(position, budget)?;
         bytes += verified.bytes;
         match verified.next {
             Some(next) => position = next,
@@ -35,36 +35,36 @@ fn verify(log: &Wal, budget: usize) -> Result<u64, WalError> {
 #[test]
 fn an_intact_log_is_verified_in_chunks_of_any_size() {
     let disk = SimFs::new(1);
-    let (log, mut worker) = written(&disk);
-    let bytes = verify(&log, 1 << 20).unwrap();
+    let (wal, mut worker) = written(&disk);
+    let bytes = verify(&wal, 1 << 20).unwrap();
     assert!(bytes > SEGMENT, "{bytes}");
     for budget in [0, 1, 37, 149, 150, 4096] {
-        assert_eq!(verify(&log, budget).unwrap(), bytes, "{budget}");
+        assert_eq!(verify(&wal, budget).unwrap(), bytes, "{budget}");
     }
     // Entries purged in the meantime are skipped, wherever the reader was.
-    let position = log
+    let position = wal
         .verify(WalPosition::default(), 200)
         .unwrap()
         .next
         .unwrap();
-    log.purge(crate::common::id(1, 40), expect_ok());
+    wal.purge(crate::common::id(1, 40), expect_ok());
     worker.run_once();
-    let next = log.verify(position, 1 << 20).unwrap();
+    let next = wal.verify(position, 1 << 20).unwrap();
     assert!(next.next.is_some_and(|next| next != position));
-    assert!(verify(&log, 100).unwrap() < bytes);
+    assert!(verify(&wal, 100).unwrap() < bytes);
     // The same after a restart.
-    drop(log);
+    drop(wal);
     worker.run_once();
     drop(worker);
-    let (log, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
-    assert!(verify(&log, 100).unwrap() < bytes);
+    let (wal, _worker, _) = open(&disk, &options(SEGMENT)).unwrap();
+    assert!(verify(&wal, 100).unwrap() < bytes);
 }
 
 #[test]
 fn every_flipped_bit_of_a_closed_segment_is_found_and_named() {
     let disk = SimFs::new(1);
-    let (log, _worker) = written(&disk);
-    let bytes = verify(&log, 1000).unwrap();
+    let (wal, _worker) = written(&disk);
+    let bytes = verify(&wal, 1000).unwrap();
     let mut names = disk.list().unwrap();
     names.sort();
     let name = &names[0];
@@ -73,7 +73,7 @@ fn every_flipped_bit_of_a_closed_segment_is_found_and_named() {
     for offset in 0..=end {
         for bit in [0, 7] {
             disk.flip(name, offset, bit).unwrap();
-            match verify(&log, 1000) {
+            match verify(&wal, 1000) {
                 Err(WalError::Corrupt {
                     file, offset: at, ..
                 }) => {
@@ -87,5 +87,5 @@ fn every_flipped_bit_of_a_closed_segment_is_found_and_named() {
             disk.flip(name, offset, bit).unwrap();
         }
     }
-    assert_eq!(verify(&log, 1000).unwrap(), bytes);
+    assert_eq!(verify(&wal, 1000).unwrap(), bytes);
 }

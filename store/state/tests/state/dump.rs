@@ -162,12 +162,12 @@ fn the_summary_shows_level_and_revision() {
 fn the_dump_reports_unreadable_items_and_continues() {
     let engine = filled();
     let mut batch = Batch::default();
-    let damage = [
+    let corruptions = [
         (Family::Kv, &b"no revision"[..], &b"\0\0"[..]),
         (Family::Tip, b"aa", b"\xff"),
         (Family::Log, b"short", b""),
     ];
-    for (family, key, value) in damage {
+    for (family, key, value) in corruptions {
         batch.put(
             family,
             |out| out.extend_from_slice(key),

@@ -238,7 +238,8 @@ impl Model {
                     Response::ResponseTxn(self.run(before, work, nested))
                 }
                 Request::RequestRange(request) => {
-                    let names_old = request.revision > 0 && request.revision != work.shown();
+                    let names_old =
+                        request.revision > 0 && request.revision != work.visible_revision();
                     let state = if names_old {
                         self.state_at(request.revision)
                     } else {
@@ -266,13 +267,13 @@ impl Model {
 }
 
 impl Work {
-    fn shown(&self) -> i64 {
+    fn visible_revision(&self) -> i64 {
         self.revision + i64::from(!self.changes.is_empty())
     }
 
     fn header(&self) -> Option<ResponseHeader> {
         Some(ResponseHeader {
-            revision: self.shown(),
+            revision: self.visible_revision(),
             ..Default::default()
         })
     }

@@ -31,7 +31,7 @@ const RUN: usize = 2_500;
 /// Queries run against each new state.
 const QUERIES: usize = 12;
 /// Queries that are repeated at the revision at which they first ran.
-const REMEMBERED: usize = 16;
+const MAX_SAVED_QUERIES: usize = 16;
 
 /// All in memory, nothing in memory, and two budgets that are always overrun.
 const BUDGETS: [usize; 4] = [1 << 20, 0, 1500, 400];
@@ -51,7 +51,7 @@ struct Run<'a> {
     /// Views that are still held, each with its compacted revision.
     held: Vec<(Arc<View>, i64)>,
     /// Earlier queries, each with its revision.
-    remembered: Vec<RangeRequest>,
+    saved_queries: Vec<RangeRequest>,
     crashes: usize,
 }
 
@@ -89,7 +89,7 @@ impl<'a> Run<'a> {
             results: Vec::new(),
             commands: 0,
             held: Vec::new(),
-            remembered: Vec::new(),
+            saved_queries: Vec::new(),
             crashes: 0,
         }
     }
@@ -148,7 +148,7 @@ impl<'a> Run<'a> {
         let mut queries: Vec<_> = (0..QUERIES)
             .map(|_| range(&mut self.random, revision))
             .collect();
-        queries.extend(self.remembered.iter().cloned());
+        queries.extend(self.saved_queries.iter().cloned());
         let machine = &self.up.as_ref().unwrap().0;
         check_view(machine, &self.model, &queries);
         let reader = machine.reader();
@@ -159,14 +159,14 @@ impl<'a> Run<'a> {
             check_history(&reader, &reader.view(), &self.model, &mut self.random);
         }
         // Save a query with the current revision, to repeat it when that revision is in the past.
-        let pos = self.random.random_range(0..REMEMBERED);
+        let pos = self.random.random_range(0..MAX_SAVED_QUERIES);
         let query = RangeRequest {
             revision,
             ..queries.swap_remove(0)
         };
-        match self.remembered.get_mut(pos) {
+        match self.saved_queries.get_mut(pos) {
             Some(old) => *old = query,
-            None => self.remembered.push(query),
+            None => self.saved_queries.push(query),
         }
     }
 

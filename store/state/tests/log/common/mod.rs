@@ -73,6 +73,6 @@ pub(crate) fn expect_ok() -> Callback {
 }
 
 /// Reads all available entries.
-pub(crate) fn all(log: &Wal) -> Result<Vec<Entry>, WalError> {
-    log.entries(log.range(), usize::MAX)
+pub(crate) fn all(wal: &Wal) -> Result<Vec<Entry>, WalError> {
+    wal.entries(wal.range(), usize::MAX)
 }

@@ -52,16 +52,16 @@ impl Model {
         }
     }
 
-    pub(crate) fn read(log: &Wal) -> Result<Self, WalError> {
-        let entries = all(log)?
+    pub(crate) fn read(wal: &Wal) -> Result<Self, WalError> {
+        let entries = all(wal)?
             .into_iter()
             .map(|entry| (entry.id.index, entry))
             .collect();
         Ok(Self {
             entries,
-            last: log.last(),
-            purged: log.last_purged(),
-            vote: log.vote(),
+            last: wal.last(),
+            purged: wal.last_purged(),
+            vote: wal.vote(),
         })
     }
 
@@ -82,7 +82,7 @@ impl Model {
 
 /// Makes random calls until the power fails. Returns the steps and how many were acknowledged.
 pub(crate) fn run_until_crash(
-    log: &Wal,
+    wal: &Wal,
     worker: &mut Worker,
     model: &mut Model,
     random: &mut StdRng,
@@ -104,7 +104,7 @@ pub(crate) fn run_until_crash(
                     .collect();
                 steps.extend(new.iter().cloned().map(Step::Entry));
                 steps.push(Step::Nothing);
-                log.append(new, results.done(steps.len()));
+                wal.append(new, results.done(steps.len()));
             }
             9..11 => {
                 let voted_for = random.random_bool(0.5).then_some(random.random_range(0..5));
@@ -114,13 +114,13 @@ pub(crate) fn run_until_crash(
                     committed: random.random_bool(0.5),
                 };
                 steps.push(Step::Vote(vote));
-                log.save_vote(vote, results.done(steps.len()));
+                wal.save_vote(vote, results.done(steps.len()));
             }
             11 => {
                 let last = model.cut(random);
                 term += 1;
                 steps.push(Step::Truncate(last));
-                log.truncate_after(last, results.done(steps.len()));
+                wal.truncate_after(last, results.done(steps.len()));
             }
             12 => {
                 let beyond = random.random_ratio(1, 5);
@@ -133,10 +133,10 @@ pub(crate) fn run_until_crash(
                     to.filter(|to| model.purged.is_none_or(|purged| purged.index < to.index))
                 {
                     steps.push(Step::Purge(to));
-                    log.purge(to, results.done(steps.len()));
+                    wal.purge(to, results.done(steps.len()));
                 }
             }
-            13 => log.save_committed(model.last.unwrap_or_default()),
+            13 => wal.save_committed(model.last.unwrap_or_default()),
             14 => worker.write_marker(),
             _ => {
                 worker.run_once();
@@ -145,9 +145,9 @@ pub(crate) fn run_until_crash(
         for step in &steps[from..] {
             model.apply(step);
         }
-        if log.failure().is_none() {
+        if wal.failure().is_none() {
             assert_eq!(
-                Model::read(log).expect("the log can be read"),
+                Model::read(wal).expect("the log can be read"),
                 *model,
                 "writes are immediately readable"
             );
