@@ -17,7 +17,7 @@ vote-forgotten        simulation $cluster voted for .* and restarted|went back f
 ack-before-sync       simulation $cluster acknowledged .* and restarted
 leader-restored       simulation $cluster but another member applied|were observed before it started
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
-unknown-said-refused  simulation $cluster which no operation requested|returned Rejected and took effect
+unknown-outcome-reported-as-rejected  simulation $cluster which no operation requested|returned Rejected and took effect
 read-unconfirmed      simulation $cluster was observed before its invocation
 read-locally          simulation $cluster was observed before its invocation
 read-before-apply     simulation $cluster was observed before its invocation

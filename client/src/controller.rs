@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::cache::{Cache, Entry};
 use crate::client::Client;
 use crate::error::Error;
-use crate::lock::{Lock, queue};
+use crate::lock::{Lock, key_prefix};
 use crate::txn::{Compare, CompareOp, Op, Txn};
 use crate::work_queue::WorkQueue;
 
@@ -180,7 +180,7 @@ where
             lease = self.client.lease(self.ttl) => lease?,
             () = stop.as_mut() => return Ok(()),
         };
-        let queue = queue(format!("{}/leader", self.name));
+        let queue = key_prefix(format!("{}/leader", self.name));
         let identity = Bytes::from(format!("process {}", std::process::id()));
         let acquired = tokio::select! {
             acquired = self.client.acquire(&queue, identity, &lease) => Some(acquired),

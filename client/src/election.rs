@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::keys::Keys;
 use crate::kv::KeyValue;
-use crate::lock::{first, queue};
+use crate::lock::{first_create, key_prefix};
 use crate::watch::{EventType, Update, Watch};
 
 impl Client {
@@ -24,7 +24,9 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn leader(&self, name: impl Into<Vec<u8>>) -> Result<Option<KeyValue>, Error> {
-        let candidates = self.list_with(Keys::prefix(queue(name)), first()).await?;
+        let candidates = self
+            .list_with(Keys::prefix(key_prefix(name)), first_create())
+            .await?;
         Ok(candidates.kvs.into_iter().next())
     }
 
@@ -43,7 +45,7 @@ impl Client {
     /// ```
     pub fn observe(&self, name: impl Into<Vec<u8>>) -> Leaders {
         Leaders {
-            watch: self.list_and_watch(Keys::prefix(queue(name))),
+            watch: self.list_and_watch(Keys::prefix(key_prefix(name))),
             candidates: BTreeMap::new(),
             last_reported: None,
         }

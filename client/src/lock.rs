@@ -108,23 +108,23 @@ impl Client {
         value: impl Into<Vec<u8>>,
         ttl: Duration,
     ) -> Result<Lock, Error> {
-        let (queue, value) = (queue(name), bytes(value));
+        let (prefix, value) = (key_prefix(name), bytes(value));
         let lease = self.lease(ttl).await?;
-        let (key, token) = self.acquire(&queue, value, &lease).await?;
+        let (key, token) = self.acquire(&prefix, value, &lease).await?;
         Ok(Lock::new(self, lease, key, token))
     }
 
     /// Acquires the lock with an existing lease. Returns the lock's key and its create revision.
     pub(crate) async fn acquire(
         &self,
-        queue: &[u8],
+        prefix: &[u8],
         value: Bytes,
         lease: &Lease,
     ) -> Result<(Bytes, i64), Error> {
         let id = format!("{:x}", lease.id());
-        let key = Bytes::from([queue, id.as_bytes()].concat());
+        let key = Bytes::from([prefix, id.as_bytes()].concat());
         tokio::select! {
-            token = self.wait_for_turn(queue, &key, &value, lease.id()) => Ok((key, token?)),
+            token = self.wait_for_turn(prefix, &key, &value, lease.id()) => Ok((key, token?)),
             () = lease.lost() => Err(Error::LeaseLost),
         }
     }
@@ -134,7 +134,7 @@ impl Client {
     /// The key is unique to the lease, so every step is safe to retry.
     async fn wait_for_turn(
         &self,
-        queue: &[u8],
+        prefix: &[u8],
         key: &Bytes,
         value: &Bytes,
         lease: i64,
@@ -142,9 +142,9 @@ impl Client {
         let mut enqueued = None;
         loop {
             let attempt = match enqueued {
-                None => self.join(queue, key, value, lease).await,
+                None => self.join(prefix, key, value, lease).await,
                 Some(token) => {
-                    let waited = self.wait(queue, key, token).await;
+                    let waited = self.wait(prefix, key, token).await;
                     waited.map(|()| (token, true))
                 }
             };
@@ -160,7 +160,7 @@ impl Client {
     /// Creates the key, or finds it if an earlier attempt did. Returns its create revision and whether it is first.
     async fn join(
         &self,
-        queue: &[u8],
+        prefix: &[u8],
         key: &Bytes,
         value: &Bytes,
         lease: i64,
@@ -169,7 +169,7 @@ impl Client {
             lease,
             ..PutOptions::default()
         };
-        let first = Op::get_with(Keys::prefix(queue), first());
+        let first = Op::get_with(Keys::prefix(prefix), first_create());
         let join = Txn::new()
             .when(Compare::missing(key.clone()))
             .and_then(Op::put_with(key.clone(), value.clone(), options))
@@ -189,14 +189,14 @@ impl Client {
     }
 
     /// Waits until all earlier keys have been deleted.
-    async fn wait(&self, queue: &[u8], key: &Bytes, token: i64) -> Result<(), Error> {
+    async fn wait(&self, prefix: &[u8], key: &Bytes, token: i64) -> Result<(), Error> {
         let options = ListOptions {
             order: Order::NewestFirst,
-            ..first()
+            ..first_create()
         };
         let earlier = RangeRequest {
             max_create_revision: token - 1,
-            ..range_request(Keys::prefix(queue), options)
+            ..range_request(Keys::prefix(prefix), options)
         };
         loop {
             let found = self.range(earlier.clone()).await?;
@@ -294,14 +294,14 @@ fn map_lease_not_found(error: Error) -> Error {
 }
 
 /// Returns the key prefix of a lock or election.
-pub(crate) fn queue(name: impl Into<Vec<u8>>) -> Vec<u8> {
-    let mut queue = name.into();
-    queue.push(b'/');
-    queue
+pub(crate) fn key_prefix(name: impl Into<Vec<u8>>) -> Vec<u8> {
+    let mut prefix = name.into();
+    prefix.push(b'/');
+    prefix
 }
 
 /// Returns list options that select the first key in a queue.
-pub(crate) fn first() -> ListOptions {
+pub(crate) fn first_create() -> ListOptions {
     ListOptions {
         limit: 1,
         order: Order::OldestFirst,

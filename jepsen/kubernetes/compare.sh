@@ -10,7 +10,7 @@ export ANSWERS=$PWD/target/cel.json.gz
 [ -z "${RECORD:-}" ] || ANSWERS=$cel/recorded.json.gz
 
 .ci/tools.sh go
-CGO_ENABLED=0 go -C jepsen/kubernetes run -trimpath ./cel "$cel/subject.yaml" "${SEED:-1}" 12000 >target/cel.json
+CGO_ENABLED=0 go -C jepsen/kubernetes run -trimpath ./cel "$cel/input.yaml" "${SEED:-1}" 12000 >target/cel.json
 gzip <target/cel.json >"$ANSWERS"
 cargo test --workspace --locked --test cel
 CASES=ownership: cargo test --workspace --locked --test api -- --ignored --nocapture --test-threads=1 kube_apiserver

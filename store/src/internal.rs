@@ -36,9 +36,13 @@ pub mod metrics {
 
 /// The node: proposals, read barriers, and reads that return pre-encoded records.
 pub mod raft {
-    pub use crate::raft::{
-        BootstrapMode, NodeOptions, StartError, defragment, node, reconcile, start,
-    };
+    pub use crate::raft::BootstrapMode;
+    pub use crate::raft::NodeOptions;
+    pub use crate::raft::StartError;
+    pub use crate::raft::defragment;
+    pub use crate::raft::node;
+    pub use crate::raft::start;
+    pub use crate::raft::startup_check;
 }
 
 /// Clocks and workers, which the simulation replaces.

@@ -1,4 +1,4 @@
-//! A disk that supports power cuts: an ext4 image on a loop device, shut down with `EXT4_IOC_SHUTDOWN`.
+//! A disk that supports power losses: an ext4 image on a loop device, shut down with `EXT4_IOC_SHUTDOWN`.
 //!
 //! After the cut all reads and writes fail, and unsynced data in the page cache is gone after the next mount. The
 //! journal commit interval is five minutes, so almost nothing survives by chance. This does not model torn sectors,
@@ -14,7 +14,7 @@ use anyhow::{Context, bail, ensure};
 /// How the file system is shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// Nothing is flushed, not even the journal, as in a power cut.
+    /// Nothing is flushed, not even the journal, as in a power loss.
     Hard = 2,
     /// The open journal transaction is flushed, so unsynced names and sizes survive.
     JournalFirst = 1,
@@ -46,7 +46,7 @@ pub(crate) struct Disk {
     stdout: BufReader<ChildStdout>,
 }
 
-/// Returns why power cuts are unsupported on this machine, if they are.
+/// Returns why power losses are unsupported on this machine, if they are.
 pub(crate) fn unsupported_reason() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("only root may mount".to_owned());

@@ -228,7 +228,7 @@ impl Drop for Network {
 
 /// Returns a command line that runs `line` in a namespace.
 ///
-/// `ip netns exec` and `ip -n` would also copy all mounts. Such a copy can keep the shut-down disk of a power cut test
+/// `ip netns exec` and `ip -n` would also copy all mounts. Such a copy can keep the shut-down disk of a power loss test
 /// busy, which makes that test hang.
 fn inside(namespace: &str, line: &str) -> String {
     format!("nsenter --net=/run/netns/{namespace} {line}")

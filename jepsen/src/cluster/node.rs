@@ -110,7 +110,7 @@ impl Node {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log);
-        // A power cut only loses data in the page cache, so the WAL must use it. Every other incarnation uses direct
+        // A power loss only loses data in the page cache, so the WAL must use it. Every other incarnation uses direct
         // I/O instead, which tests each mode on the files that the other one wrote.
         let incarnation = self.incarnations.load(Ordering::SeqCst) + self.index as u64;
         if setup.always_caches_log || incarnation % 2 == 1 {

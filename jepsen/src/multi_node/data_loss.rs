@@ -101,7 +101,7 @@ struct DataDirCopy {
     disk: SimFs,
     engine: Arc<MemoryEngine>,
     peer_progress_disk: SimFs,
-    starts: BTreeSet<u64>,
+    boot_ids: BTreeSet<u64>,
 }
 
 /// Runs a case. Returns whether the affected member was quarantined, or an error if an acknowledged write is lost.
@@ -113,7 +113,7 @@ pub fn run(plan: Plan, case: Case) -> Result<bool, Violation> {
 /// preserve the writes. It is an error if it rejoins the others.
 pub fn run_until_leader_returns(plan: Plan, case: Case) -> Result<(), Violation> {
     let mut world = World::new(plan, Some(3));
-    world.is_lossy = true;
+    world.expects_data_loss = true;
     let leader = world.lose(case)?;
     world.start(leader);
     let since = world.simulation.now();
@@ -176,7 +176,7 @@ impl World {
                     disk: SimFs::new(1),
                     engine: Arc::default(),
                     peer_progress_disk: SimFs::new(2),
-                    starts: BTreeSet::new(),
+                    boot_ids: BTreeSet::new(),
                 },
                 DataDir::FromEarlierStart => earlier,
                 DataDir::FromCurrentStart => now,
@@ -218,7 +218,7 @@ impl World {
             disk: host.disk.fork(1),
             engine: Arc::new(host.engine.duplicate()),
             peer_progress_disk: host.peer_progress_disk.fork(2),
-            starts: host.starts.clone(),
+            boot_ids: host.boot_ids.clone(),
         }
     }
 
@@ -227,7 +227,7 @@ impl World {
         host.disk = copy.disk;
         host.engine = copy.engine;
         host.peer_progress_disk = copy.peer_progress_disk;
-        host.starts = copy.starts;
+        host.boot_ids = copy.boot_ids;
         host.has_stale_data_dir = true;
     }
 }

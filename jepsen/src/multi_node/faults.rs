@@ -29,7 +29,7 @@ pub(super) enum Fault {
         downtimes: Vec<Duration>,
     },
     /// A member loses power after this many disk operations, in the middle of a worker's step.
-    PowerCut { host: usize, operations: u64 },
+    PowerLossDuringIo { host: usize, operations: u64 },
     /// A sync fails. The member stops itself, and is restarted.
     FailedSync { host: usize, syncs: u64 },
     /// A graceful shutdown, as on SIGTERM.
@@ -48,7 +48,7 @@ pub(super) enum Fault {
     /// These links are repeatedly cut and healed.
     Flap {
         links: Vec<Link>,
-        half: Duration,
+        half_period: Duration,
         times: u32,
     },
     /// These links delay, lose and duplicate messages.
@@ -213,7 +213,7 @@ impl Fault {
                     downtimes,
                 }
             }
-            28..38 => Fault::PowerCut {
+            28..38 => Fault::PowerLossDuringIo {
                 host,
                 operations: op_count,
             },
@@ -246,7 +246,7 @@ impl Fault {
             },
             80..86 => Fault::Flap {
                 links: partition(rng, ids, leader),
-                half: millis(rng, 20, 1_000),
+                half_period: millis(rng, 20, 1_000),
                 times: rng.random_range(2..8),
             },
             86..96 => {

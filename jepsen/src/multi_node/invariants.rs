@@ -7,7 +7,7 @@ use holdfast_state::wal::Wal;
 use holdfast_state::{LogId, Payload, Reader};
 
 use crate::checker::Violation;
-use crate::sim::network::Promise;
+use crate::sim::network::AcknowledgedState;
 
 /// The state observed across all members and incarnations.
 #[derive(Default)]
@@ -71,9 +71,13 @@ fn hash(payload: &Payload) -> u64 {
 }
 
 /// Checks that the vote and the entry that a member acknowledged survived its restart.
-pub(super) fn check_promise(member: u64, promise: Promise, wal: &Wal) -> Result<(), Violation> {
+pub(super) fn check_acknowledged_state(
+    member: u64,
+    acknowledged_state: AcknowledgedState,
+    wal: &Wal,
+) -> Result<(), Violation> {
     let vote = wal.vote().unwrap_or_default();
-    if let Some((term, candidate)) = promise.vote {
+    if let Some((term, candidate)) = acknowledged_state.vote {
         // Once the term has a leader, the member's vote no longer matters.
         let is_kept = vote.committed || vote.voted_for == Some(candidate);
         ensure!(
@@ -81,7 +85,7 @@ pub(super) fn check_promise(member: u64, promise: Promise, wal: &Wal) -> Result<
             "member {member:x} voted for {candidate:x} in term {term} and restarted with {vote:?}"
         );
     }
-    let Some(entry) = promise.entry else {
+    let Some(entry) = acknowledged_state.entry else {
         return Ok(());
     };
     if entry.index < wal.range().start || vote.term > entry.leader_term {

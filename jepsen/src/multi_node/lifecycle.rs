@@ -21,7 +21,7 @@ use super::{
     violation, watcher,
 };
 use crate::checker::Violation;
-use crate::sim::Group;
+use crate::sim::TaskGroup;
 use crate::sim_node::clients::{self, Client};
 use crate::sim_node::environment::{self, Syncs, VirtualClock};
 use crate::sim_node::{self, Boot};
@@ -39,7 +39,7 @@ impl World {
             .cut_at
             .is_some_and(|cut_at| disk.operations() >= cut_at)
         {
-            self.coverage.power_cuts += 1;
+            self.coverage.power_losses_during_io += 1;
             self.crash(host, CrashKind::PowerLoss)?;
             self.start_later(host);
             return Ok(());
@@ -82,7 +82,7 @@ impl World {
         self.at(Duration::from_millis(delay), Event::Start(host));
     }
 
-    pub(super) fn resume(&mut self, host: usize, group: Group) {
+    pub(super) fn resume(&mut self, host: usize, group: TaskGroup) {
         let Host {
             id, incarnation, ..
         } = &mut self.hosts[host];
@@ -120,7 +120,7 @@ impl World {
 
     /// Starts a new incarnation of a member, unless it is running.
     pub(super) fn start(&mut self, host: usize) {
-        let group = Group(self.next_group);
+        let group = TaskGroup(self.next_group);
         let known = self.shared.checker.lock().known();
         let compacted = *self.shared.compacted.lock();
         if self.hosts[host].incarnation.is_some() || !self.is_active(host) {
@@ -137,14 +137,14 @@ impl World {
         let boot = Arc::new(Mutex::new(Boot::default()));
         let inbound: Arc<Inbound> = Arc::default();
         let newest = self.rng.next_u64();
-        host.starts.insert(newest);
-        let starts = BootIds {
-            all: host.starts.clone(),
+        host.boot_ids.insert(newest);
+        let boot_ids = BootIds {
+            all: host.boot_ids.clone(),
             current: newest,
         };
         let peer_progress = PeerProgressStore::open(Arc::new(host.peer_progress_disk.clone()));
         let peer_progress = Arc::new(peer_progress.expect("the file is replaced atomically"));
-        let handshaker = Handshaker::new(host.id, starts, peer_progress, &inbound);
+        let handshaker = Handshaker::new(host.id, boot_ids, peer_progress, &inbound);
         let handshaker = Arc::new(handshaker);
         let quarantined = Arc::clone(&host.quarantined);
         let (log_options, store_options, mut settings) =
@@ -184,7 +184,7 @@ impl World {
             internals: None,
             node: None,
             seen: Observed::default(),
-            floor: (known, compacted),
+            min_revisions: (known, compacted),
             cut_at: None,
             has_bad_disk: false,
             is_paused: false,
@@ -214,9 +214,9 @@ impl World {
         };
         let view = node.reader().view();
         self.simulation.note("serves", view.revision.unsigned_abs());
-        let (revision, compacted) = incarnation.floor;
+        let (revision, compacted) = incarnation.min_revisions;
         let is_behind = view.revision < revision || view.compact_revision.max(0) < compacted;
-        if is_behind && !self.is_lossy {
+        if is_behind && !self.expects_data_loss {
             return violation(format!(
                 "member {id:x} serves at revision {} and compaction {}, but {revision} and {compacted} were observed before it started",
                 view.revision, view.compact_revision
@@ -276,7 +276,7 @@ impl World {
             return Ok(());
         };
         if let Some((_, reader)) = &incarnation.internals
-            && !self.is_lossy
+            && !self.expects_data_loss
         {
             let _entered = self.simulation.enter();
             clients::observe(reader, &self.shared)?;

@@ -65,7 +65,7 @@ use self::invariants::{Invariants, Observed};
 pub use self::report::{Coverage, Plan, Report};
 use crate::checker::Violation;
 use crate::sim::network::{LinkQuality, Network};
-use crate::sim::{Group, SimInstant, SimRng, Simulation, Step, Trace};
+use crate::sim::{SimInstant, SimRng, Simulation, Step, TaskGroup, Trace};
 use crate::sim_node::clients::{self, Shared};
 use crate::sim_node::environment::SimExec;
 use crate::sim_node::{Boot, ELECTION_TIMEOUT};
@@ -82,26 +82,26 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const QUIESCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// A graceful shutdown, including the leadership transfer, must finish within this time.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum time that a power cut waits for its disk operation.
-const POWER_CUT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The maximum time that a power loss waits for its disk operation.
+const POWER_LOSS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A scheduled event.
 #[derive(Clone, Debug)]
 enum Event {
     InjectFault,
     Start(usize),
-    Resume(usize, Group),
+    Resume(usize, TaskGroup),
     Heal(Vec<Link>),
     Flap {
         links: Vec<Link>,
-        half: Duration,
+        half_period: Duration,
         is_cut: bool,
-        left: u32,
+        remaining_flaps: u32,
     },
     RestoreLinks(Vec<Link>),
     FastDisk(usize),
-    PowerCut(usize, Group),
-    ShutdownTimeout(usize, Group),
+    PowerLossDuringIo(usize, TaskGroup),
+    ShutdownTimeout(usize, TaskGroup),
 }
 
 /// The machine of one member: the state that survives restarts, and the process if it is running.
@@ -114,8 +114,8 @@ struct Host {
     engine: Arc<MemoryEngine>,
     /// The storage for its record of peer progress.
     peer_progress_disk: SimFs,
-    /// The start IDs recorded in its data directory.
-    starts: BTreeSet<u64>,
+    /// The boot IDs recorded in its data directory.
+    boot_ids: BTreeSet<u64>,
     /// The reason for its quarantine, if any.
     quarantined: Arc<Mutex<Option<String>>>,
     /// Whether its data directory was replaced. It may then have lost votes and entries, which must do no harm.
@@ -143,7 +143,7 @@ impl Host {
             disk: SimFs::new(rng.next_u64()),
             engine: Arc::new(MemoryEngine::new()),
             peer_progress_disk: SimFs::new(rng.next_u64()),
-            starts: BTreeSet::new(),
+            boot_ids: BTreeSet::new(),
             quarantined: Arc::default(),
             has_stale_data_dir: false,
             clock_skew_ms: Arc::default(),
@@ -167,13 +167,13 @@ enum Role {
 }
 
 struct Incarnation {
-    group: Group,
+    group: TaskGroup,
     boot: Arc<Mutex<Boot>>,
     internals: Option<(Wal, Reader)>,
     node: Option<Node>,
     seen: Observed,
     /// The revision and compact revision that it must have reached when it starts serving.
-    floor: (i64, i64),
+    min_revisions: (i64, i64),
     /// The power fails at this disk operation.
     cut_at: Option<u64>,
     has_bad_disk: bool,
@@ -200,7 +200,7 @@ struct World {
     next_group: u32,
     clients: Arc<AtomicUsize>,
     /// Whether acknowledged writes are lost on purpose. If so, only the members' own detection is checked.
-    is_lossy: bool,
+    expects_data_loss: bool,
     /// Whether members purge their logs, so that a lagging member may need a snapshot.
     purges_log: bool,
     /// Whether members restart as the next version.
@@ -233,7 +233,9 @@ pub fn run_with_rejections(plan: Plan) -> Result<(), Violation> {
     let follower = (world.leader().unwrap_or(0) + 1) % 3;
     world.crash(follower, CrashKind::Kill)?;
     let (id, never_starts) = (world.ids[follower], Arc::default());
-    world.network.up(id, Group(world.next_group), never_starts);
+    world
+        .network
+        .up(id, TaskGroup(world.next_group), never_starts);
     world.run_for(Duration::from_secs(2))
 }
 
@@ -277,7 +279,7 @@ impl World {
             probes: 0,
             next_group: 1,
             clients: Arc::default(),
-            is_lossy: false,
+            expects_data_loss: false,
             purges_log: false,
             is_upgraded: false,
             faults_enabled: true,
@@ -379,7 +381,7 @@ impl World {
             self.simulation.advance(at - self.simulation.now());
         }
         let found = self.shared.violation.lock().take();
-        if let Some(violation) = found.filter(|_| !self.is_lossy) {
+        if let Some(violation) = found.filter(|_| !self.expects_data_loss) {
             return Err(violation);
         }
         if let Some(panicked) = self.simulation.take_panics().into_iter().next() {
@@ -395,7 +397,7 @@ impl World {
         if steps.is_multiple_of(8) {
             self.poll_members()?;
         }
-        if self.is_lossy {
+        if self.expects_data_loss {
             return Ok(());
         }
         if steps.is_multiple_of(32) {
@@ -432,7 +434,11 @@ impl World {
             };
             if let Some(internals) = internals {
                 if !*has_stale_data_dir {
-                    invariants::check_promise(*id, self.network.promise(*id), &internals.0)?;
+                    invariants::check_acknowledged_state(
+                        *id,
+                        self.network.acknowledged_state(*id),
+                        &internals.0,
+                    )?;
                 }
                 incarnation.internals = Some(internals);
             }
@@ -448,7 +454,7 @@ impl World {
                     continue;
                 }
                 Some(Err(error)) => {
-                    return violation(format!("a member does not start: {error}"));
+                    return violation(format!("a member failed to start: {error}"));
                 }
                 None => {}
             }
@@ -493,7 +499,7 @@ impl World {
             clients::observe(reader, &self.shared)?;
             let status = node.status();
             if status.is_leader {
-                self.invariants.check_leader(*id, status.term, log)?;
+                self.invariants.check_leader(*id, status.term, wal)?;
             }
         }
         Ok(())
@@ -554,10 +560,10 @@ impl World {
             }
             Event::Flap {
                 links,
-                half,
+                half_period,
                 is_cut,
-                left,
-            } => self.flap(links, half, is_cut, left),
+                remaining_flaps,
+            } => self.flap(links, half_period, is_cut, remaining_flaps),
             Event::RestoreLinks(links) => {
                 for (from, to) in links {
                     self.network.set_quality(from, to, LinkQuality::default());
@@ -566,7 +572,7 @@ impl World {
             Event::FastDisk(host) => {
                 self.hosts[host].tasks.slow_down(0, 0);
             }
-            Event::PowerCut(host, group) => {
+            Event::PowerLossDuringIo(host, group) => {
                 if self.is_current_incarnation(host, group) {
                     self.coverage.power_losses += 1;
                     self.crash(host, CrashKind::PowerLoss)?;
@@ -582,7 +588,7 @@ impl World {
         Ok(())
     }
 
-    fn is_current_incarnation(&self, host: usize, group: Group) -> bool {
+    fn is_current_incarnation(&self, host: usize, group: TaskGroup) -> bool {
         let incarnation = self.hosts[host].incarnation.as_ref();
         incarnation.is_some_and(|incarnation| incarnation.group == group)
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::faults::{CrashKind, Fault, Link};
-use super::{Event, Host, POWER_CUT_TIMEOUT, World};
+use super::{Event, Host, POWER_LOSS_TIMEOUT, World};
 use crate::checker::Violation;
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
                     self.at(down, Event::Start(host));
                 }
             }
-            Fault::PowerCut { host, operations } => {
+            Fault::PowerLossDuringIo { host, operations } => {
                 let Host {
                     disk, incarnation, ..
                 } = &mut self.hosts[host];
@@ -42,7 +42,7 @@ impl World {
                     incarnation.cut_at = Some(disk.operations() + operations);
                     incarnation.has_bad_disk = true;
                     let group = incarnation.group;
-                    self.at(POWER_CUT_TIMEOUT, Event::PowerCut(host, group));
+                    self.at(POWER_LOSS_TIMEOUT, Event::PowerLossDuringIo(host, group));
                 }
             }
             Fault::FailedSync { host, syncs } => {
@@ -86,9 +86,13 @@ impl World {
                 self.cut(&links);
                 self.at(time, Event::Heal(links));
             }
-            Fault::Flap { links, half, times } => {
+            Fault::Flap {
+                links,
+                half_period,
+                times,
+            } => {
                 self.coverage.partitions += 1;
-                self.flap(links, half, false, times * 2);
+                self.flap(links, half_period, false, times * 2);
             }
             Fault::DegradedLinks {
                 links,
@@ -120,13 +124,19 @@ impl World {
         }
     }
 
-    pub(super) fn flap(&mut self, links: Vec<Link>, half: Duration, is_cut: bool, left: u32) {
+    pub(super) fn flap(
+        &mut self,
+        links: Vec<Link>,
+        half_period: Duration,
+        is_cut: bool,
+        remaining_flaps: u32,
+    ) {
         if is_cut {
             for &(from, to) in &links {
                 self.network.heal(from, to);
             }
         }
-        if left == 0 || !self.faults_enabled {
+        if remaining_flaps == 0 || !self.faults_enabled {
             return;
         }
         if !is_cut {
@@ -134,10 +144,10 @@ impl World {
         }
         let next = Event::Flap {
             links,
-            half,
+            half_period,
             is_cut: !is_cut,
-            left: left - 1,
+            remaining_flaps: remaining_flaps - 1,
         };
-        self.at(half, next);
+        self.at(half_period, next);
     }
 }

@@ -29,10 +29,10 @@ impl World {
                 | Event::Flap { .. } => {
                     self.handle_event(event)?;
                 }
-                // Members with a pending shutdown or power cut are crashed below.
+                // Members with a pending shutdown or power loss are crashed below.
                 Event::InjectFault
                 | Event::Start(_)
-                | Event::PowerCut(..)
+                | Event::PowerLossDuringIo(..)
                 | Event::ShutdownTimeout(..) => {}
             }
         }

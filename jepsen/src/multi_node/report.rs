@@ -33,7 +33,7 @@ pub struct Coverage {
     /// Power failures between two steps.
     pub power_losses: u64,
     /// Power failures in the middle of a step.
-    pub power_cuts: u64,
+    pub power_losses_during_io: u64,
     /// Processes killed.
     pub kills: u64,
     /// Crashes of all members at the same time.
@@ -82,7 +82,7 @@ impl Coverage {
     pub fn counters(&self) -> [(&'static str, u64); 22] {
         [
             ("power losses", self.power_losses),
-            ("power cuts", self.power_cuts),
+            ("power losses during I/O", self.power_losses_during_io),
             ("kills", self.kills),
             ("blackouts", self.blackouts),
             ("failed syncs", self.failed_syncs),

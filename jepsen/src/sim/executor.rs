@@ -32,7 +32,7 @@ const CONDITION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A set of tasks that are paused and killed together. It models a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Group(pub u32);
+pub struct TaskGroup(pub u32);
 
 /// The result of one scheduling decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,13 +60,13 @@ pub struct Trace {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Panicked {
     /// Group of the task.
-    pub group: Group,
+    pub group: TaskGroup,
     /// The panic message.
     pub message: String,
 }
 
 struct Task {
-    group: Group,
+    group: TaskGroup,
     /// Absent while it is being polled.
     future: Option<TaskFuture>,
     waker: Waker,
@@ -98,13 +98,13 @@ struct State {
     /// Ascending ids. Few are ready at a time, so a sorted vector beats a tree.
     ready: Vec<usize>,
     /// The paused groups, and their ready tasks.
-    paused: BTreeSet<Group>,
+    paused: BTreeSet<TaskGroup>,
     held: BTreeSet<usize>,
     /// The killed groups, which never run again.
-    killed: BTreeSet<Group>,
+    killed: BTreeSet<TaskGroup>,
     timers: BTreeMap<(SimInstant, u64), Waker>,
     next_timer: u64,
-    group: Group,
+    group: TaskGroup,
     steps: u64,
     hash: u64,
     panics: Vec<Panicked>,
@@ -171,7 +171,7 @@ pub(super) struct Shared {
     state: Mutex<State>,
     /// Polled after every step of their group. They have their own lock, since a predicate may do anything except use
     /// the simulation.
-    conditions: Mutex<BTreeMap<(Group, u64), Condition>>,
+    conditions: Mutex<BTreeMap<(TaskGroup, u64), Condition>>,
 }
 
 struct Condition {
@@ -226,7 +226,7 @@ impl Shared {
         &self,
         predicate: Arc<dyn Fn() -> bool + Send + Sync>,
         waker: Waker,
-    ) -> (Group, u64) {
+    ) -> (TaskGroup, u64) {
         let key = {
             let mut state = self.state.lock();
             state.next_timer += 1;
@@ -243,7 +243,7 @@ impl Shared {
         self.spawn_in(group, future);
     }
 
-    pub(super) fn spawn_in(self: &Arc<Self>, group: Group, future: TaskFuture) {
+    pub(super) fn spawn_in(self: &Arc<Self>, group: TaskGroup, future: TaskFuture) {
         // A killed group runs no more tasks, although another member may still consider its connection open.
         if self.state.lock().killed.contains(&group) {
             return;
@@ -309,7 +309,7 @@ impl Shared {
         let id = state.ready.remove(at);
         state.now += Duration::from_nanos(state.rng.random_range(0..MAX_STEP_NANOS));
         state.fold(id as u64);
-        state.group = Group::default();
+        state.group = TaskGroup::default();
         if id == MAIN {
             return Ok(Turn::Main);
         }
@@ -374,10 +374,10 @@ impl Shared {
     }
 
     /// Removes the satisfied conditions of one group, or of all, and returns their wakers.
-    fn take_satisfied(&self, group: Option<Group>) -> Vec<Waker> {
+    fn take_satisfied(&self, group: Option<TaskGroup>) -> Vec<Waker> {
         let mut conditions = self.conditions.lock();
         let from = group.unwrap_or_default();
-        let to = group.unwrap_or(Group(u32::MAX));
+        let to = group.unwrap_or(TaskGroup(u32::MAX));
         let all = (from, 0)..=(to, u64::MAX);
         let take_satisfied = conditions.extract_if(all, |_, condition| (condition.predicate)());
         take_satisfied
@@ -405,7 +405,7 @@ impl Shared {
 pub struct Until {
     shared: Arc<Shared>,
     predicate: Arc<dyn Fn() -> bool + Send + Sync>,
-    key: Option<(Group, u64)>,
+    key: Option<(TaskGroup, u64)>,
 }
 
 impl fmt::Debug for Until {
@@ -515,7 +515,7 @@ impl Simulation {
                     killed: BTreeSet::new(),
                     timers: BTreeMap::new(),
                     next_timer: 0,
-                    group: Group::default(),
+                    group: TaskGroup::default(),
                     steps: 0,
                     hash: seed,
                     panics: Vec::new(),
@@ -535,7 +535,7 @@ impl Simulation {
     }
 
     /// Spawns a task in a group. Tasks that it spawns inherit the group.
-    pub fn spawn_in<F>(&self, group: Group, future: F) -> super::JoinHandle<F::Output>
+    pub fn spawn_in<F>(&self, group: TaskGroup, future: F) -> super::JoinHandle<F::Output>
     where
         F: Future + Send + 'static,
         F::Output: Send + 'static,
@@ -620,7 +620,7 @@ impl Simulation {
     /// Drops all tasks of a group between two steps, and returns their number.
     ///
     /// Unlike in a killed process, destructors run, so disconnect the group from its disk first.
-    pub fn kill(&self, group: Group) -> usize {
+    pub fn kill(&self, group: TaskGroup) -> usize {
         let _entered = self.enter();
         self.shared.state.lock().killed.insert(group);
         let killed = self.shared.remove_tasks(|task| task.group == group);
@@ -630,7 +630,7 @@ impl Simulation {
     }
 
     /// Pauses a group until [`Simulation::resume`]. Time keeps advancing, as for a stopped process.
-    pub fn pause(&self, group: Group) {
+    pub fn pause(&self, group: TaskGroup) {
         let mut state = self.shared.state.lock();
         let state = &mut *state;
         state.paused.insert(group);
@@ -645,7 +645,7 @@ impl Simulation {
     }
 
     /// Resumes a paused group.
-    pub fn resume(&self, group: Group) {
+    pub fn resume(&self, group: TaskGroup) {
         let mut state = self.shared.state.lock();
         if !state.paused.remove(&group) {
             return;

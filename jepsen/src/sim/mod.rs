@@ -17,8 +17,8 @@
 //! [`AsyncRuntime`](openraft_rt::AsyncRuntime) has no `self`. All types are `Send` because openraft requires it, but no
 //! value ever moves between threads.
 //!
-//! Each task belongs to a [`Group`], which the tasks that it spawns inherit. [`Simulation::kill`] drops a group between
-//! two steps, which models a process crash. [`Simulation::pause`] suspends one.
+//! Each task belongs to a [`TaskGroup`], which the tasks that it spawns inherit. [`Simulation::kill`] drops a group
+//! between two steps, which models a process crash. [`Simulation::pause`] suspends one.
 //!
 //! [`network`] carries the messages between the members of a cluster.
 
@@ -32,7 +32,7 @@ mod runtime;
 mod watch;
 
 pub use clock::{Elapsed, SimInstant, Sleep, Timeout};
-pub use executor::{Entered, Group, Panicked, SimRng, Simulation, Step, Trace, Until};
+pub use executor::{Entered, Panicked, SimRng, Simulation, Step, TaskGroup, Trace, Until};
 pub use mpsc::{SimMpsc, SimReceiver, SimSender, SimWeakSender};
 pub use mutex::SimMutex;
 pub use oneshot::{OneshotClosed, OneshotReceiver, OneshotSend, SimOneshot};

@@ -10,8 +10,8 @@ pub mod http;
 mod node;
 mod ports;
 mod programs;
-pub mod real;
 mod seeds;
+pub mod upstream_etcd;
 mod wait;
 
 use std::io::Write as _;

@@ -1,11 +1,11 @@
-//! Tests of real processes under kills, power cuts, disk faults and partitions.
+//! Tests of real processes under kills, power losses, disk faults and partitions.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod cluster;
 mod kill_loop;
 mod partitions;
-mod power_cut;
+mod power_loss;
 mod read_only;
 
 use anyhow::ensure;

@@ -46,7 +46,7 @@ fn apply_batch_atomicity() {
     let coverage = crash(0..12);
     // The data and the applied index agreed after each crash, wherever the power failed.
     assert!(
-        coverage.power_cuts > 0 && coverage.replays > 0,
+        coverage.power_losses_during_io > 0 && coverage.replays > 0,
         "{coverage:?}"
     );
 }

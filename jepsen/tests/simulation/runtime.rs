@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_jepsen::sim::{Group, JoinError, Panicked, Simulation, Step, Trace};
+use holdfast_jepsen::sim::{JoinError, Panicked, Simulation, Step, TaskGroup, Trace};
 use openraft_rt::testing::Suite;
 use openraft_rt::{AsyncRuntime, Instant, Mpsc, MpscReceiver, MpscSender};
 use parking_lot::Mutex;
@@ -104,7 +104,7 @@ fn an_hour_of_virtual_time_takes_no_real_time() {
 #[test]
 fn a_run_stops_before_later_timers_and_reports_when_no_timer_is_left() {
     let simulation = Simulation::with_seed(5);
-    let ended = simulation.spawn_in(Group(1), sleep_for(Duration::from_millis(10)));
+    let ended = simulation.spawn_in(TaskGroup(1), sleep_for(Duration::from_millis(10)));
     assert_eq!(simulation.run_for(Duration::from_millis(5)), Step::Waited);
     assert_eq!(simulation.tasks(), 1);
     assert_eq!(simulation.run_for(Duration::from_secs(1)), Step::Idle);
@@ -116,14 +116,14 @@ fn a_run_stops_before_later_timers_and_reports_when_no_timer_is_left() {
 fn a_panic_ends_its_task_only_and_is_recorded() {
     let simulation = Simulation::with_seed(6);
     let (broken, sound) = (
-        simulation.spawn_in(Group(2), async { panic!("disk is on fire") }),
-        simulation.spawn_in(Group(2), async { 7 }),
+        simulation.spawn_in(TaskGroup(2), async { panic!("disk is on fire") }),
+        simulation.spawn_in(TaskGroup(2), async { 7 }),
     );
     let broken: Result<(), JoinError> = simulation.block_on(broken);
     assert_eq!(broken, Err(JoinError::Panic("disk is on fire".to_owned())));
     assert_eq!(simulation.block_on(sound), Ok(7));
     let expected = Panicked {
-        group: Group(2),
+        group: TaskGroup(2),
         message: "disk is on fire".to_owned(),
     };
     assert_eq!(simulation.take_panics(), [expected]);
@@ -134,7 +134,7 @@ fn killing_a_group_drops_only_the_tasks_of_that_group() {
     let simulation = Simulation::with_seed(7);
     let marker = Arc::new(());
     let held = Arc::clone(&marker);
-    let killed = simulation.spawn_in(Group(1), async move {
+    let killed = simulation.spawn_in(TaskGroup(1), async move {
         let inner = Arc::clone(&held);
         let child = Simulation::spawn(async move {
             Simulation::sleep(Duration::from_secs(1)).await;
@@ -143,7 +143,7 @@ fn killing_a_group_drops_only_the_tasks_of_that_group() {
         child.await.unwrap();
         drop(held);
     });
-    let other = simulation.spawn_in(Group(2), async {
+    let other = simulation.spawn_in(TaskGroup(2), async {
         let start = <Simulation as AsyncRuntime>::Instant::now();
         Simulation::sleep(Duration::from_secs(2)).await;
         start.elapsed()
@@ -151,11 +151,11 @@ fn killing_a_group_drops_only_the_tasks_of_that_group() {
     assert_eq!(simulation.run_for(Duration::from_millis(1)), Step::Waited);
     assert_eq!(Arc::strong_count(&marker), 3);
 
-    assert_eq!(simulation.kill(Group(1)), 2);
+    assert_eq!(simulation.kill(TaskGroup(1)), 2);
 
     assert_eq!(Arc::strong_count(&marker), 1);
     assert_eq!(simulation.block_on(killed), Err(JoinError::Killed));
-    let late = simulation.spawn_in(Group(1), async {});
+    let late = simulation.spawn_in(TaskGroup(1), async {});
     assert_eq!(simulation.block_on(late), Err(JoinError::Killed));
     assert!(simulation.block_on(other).unwrap() >= Duration::from_secs(2));
 }
@@ -165,7 +165,7 @@ fn a_waiting_task_notices_a_condition_without_a_wake_up() {
     let simulation = Simulation::with_seed(9);
     let queue = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&queue);
-    let worker = simulation.spawn_in(Group(1), async move {
+    let worker = simulation.spawn_in(TaskGroup(1), async move {
         let test = Arc::clone(&seen);
         Simulation::until(move || !test.lock().is_empty()).await;
         seen.lock().pop()

@@ -80,7 +80,7 @@ fn invariants_hold_across_a_thousand_crashes() {
         // Runs without faults prove nothing.
         let Coverage {
             power_losses,
-            power_cuts,
+            power_losses_during_io,
             kills,
             failed_syncs,
             stops,
@@ -93,7 +93,7 @@ fn invariants_hold_across_a_thousand_crashes() {
         } = coverage;
         for count in [
             power_losses,
-            power_cuts,
+            power_losses_during_io,
             kills,
             failed_syncs,
             stops,

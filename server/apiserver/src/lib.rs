@@ -36,8 +36,9 @@ mod server;
 pub mod storage;
 mod webhook;
 
-pub use self::discovery::Catalog;
-pub use self::endpoints::extension::{Extension, ExtensionRequest};
+pub use self::discovery::ResourceSet;
 pub use self::request::path::Query;
 pub use self::response::bytes_response;
 pub use self::server::{ApiServer, AuthConfig};
+pub use endpoints::ui::UiHandler;
+pub use endpoints::ui::UiRequest;

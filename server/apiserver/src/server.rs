@@ -15,10 +15,10 @@ use crate::authentication::{Authenticator, TokenAuthenticators};
 use crate::authorization::Authorizer;
 use crate::controllers;
 use crate::controllers::bootstrap::BootstrapState;
-use crate::discovery::CatalogCache;
+use crate::discovery::ResourceSetCache;
 use crate::endpoints::Handler;
-use crate::endpoints::extension::Extension;
 use crate::endpoints::handlers::MAX_CONCURRENT_LARGE_REQUESTS;
+use crate::endpoints::ui::UiHandler;
 use crate::flowcontrol::FlowControl;
 use crate::flowcontrol::decode_budget::DecodeBudget;
 use crate::metrics::Metrics;
@@ -77,7 +77,7 @@ impl ApiServer {
     pub fn new(
         storage: Arc<dyn Storage>,
         host: Box<dyn Host>,
-        extension: Box<dyn Extension>,
+        ui: Box<dyn UiHandler>,
         auth: AuthConfig,
         options: Options,
         metrics: &prometheus::Registry,
@@ -86,7 +86,7 @@ impl ApiServer {
         let metrics =
             Arc::new(Metrics::register(metrics).expect("the metrics are registered once"));
         let auth_options = Arc::new(auth.options);
-        let catalogs = Arc::new(CatalogCache::new());
+        let resource_sets = Arc::new(ResourceSetCache::new());
         let authenticator = Arc::new(Authenticator::new(
             storage.clone(),
             auth_options.clone(),
@@ -99,13 +99,13 @@ impl ApiServer {
         ));
         let registry = Registry {
             storage: storage.clone(),
-            catalogs: catalogs.clone(),
+            resource_sets: resource_sets.clone(),
             authenticator: authenticator.clone(),
             authorizer: authorizer.clone(),
             admission: Admission::new(
                 storage.clone(),
                 authorizer.clone(),
-                catalogs.clone(),
+                resource_sets.clone(),
                 auth_options.clone(),
             ),
             options,
@@ -115,7 +115,7 @@ impl ApiServer {
         };
         let handler = Handler {
             storage,
-            catalogs,
+            resource_sets,
             authenticator,
             authorizer,
             registry,
@@ -126,7 +126,7 @@ impl ApiServer {
             bootstrap_state: BootstrapState::default(),
             metrics,
             host,
-            extension,
+            ui,
         };
         Self {
             handler: Arc::new(handler),
@@ -137,7 +137,7 @@ impl ApiServer {
     pub async fn run(self: Arc<Self>) {
         let handler = &*self.handler;
         tokio::join!(
-            handler.catalogs.run(&handler.storage),
+            handler.resource_sets.run(&handler.storage),
             handler.authorizer.rbac.run(&handler.storage),
             controllers::run(&handler.registry, &*handler.host, &handler.bootstrap_state),
         );

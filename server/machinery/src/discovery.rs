@@ -11,8 +11,8 @@ use crate::scheme::api_resource::{ApiResource, Scheme, Subresource};
 
 /// Returns the `APIGroupDiscoveryList` of the core group (`/api`) or of all other groups (`/apis`). It can list
 /// thousands of resources, so it is serialized directly, without building a JSON tree.
-pub fn aggregated(kinds: &Scheme, is_core: bool) -> String {
-    let mut groups = by_group_version(kinds);
+pub fn aggregated(scheme: &Scheme, is_core: bool) -> String {
+    let mut groups = by_group_version(scheme);
     groups.retain(|group| group.name.is_empty() == is_core);
     let items: Vec<_> = groups.iter().map(ApiGroupDiscovery::new).collect();
     let items = serde_json::to_string(&items).unwrap_or_default();
@@ -33,8 +33,8 @@ pub fn versions(server_address: &str) -> Value {
 }
 
 /// Returns the `APIGroupList` for `/apis`.
-pub fn groups(kinds: &Scheme) -> Value {
-    let mut groups = by_group_version(kinds);
+pub fn groups(scheme: &Scheme) -> Value {
+    let mut groups = by_group_version(scheme);
     groups.retain(|group| !group.name.is_empty());
     // Upstream has an APIService for each CRD version, such as `v1.example.com`, and sorts groups by the lowest of
     // these names. Aggregated discovery sorts them by group name.
@@ -56,8 +56,8 @@ pub fn groups(kinds: &Scheme) -> Value {
 }
 
 /// Returns the `APIGroup` for `/apis/<group>`, or `None` if the group does not exist.
-pub fn group(kinds: &Scheme, group: &str) -> Option<Value> {
-    let groups = by_group_version(kinds).into_iter();
+pub fn group(scheme: &Scheme, group: &str) -> Option<Value> {
+    let groups = by_group_version(scheme).into_iter();
     let mut found = groups
         .filter(|known| known.name == group && !group.is_empty())
         .map(|known| legacy_group(&known));
@@ -68,17 +68,18 @@ pub fn group(kinds: &Scheme, group: &str) -> Option<Value> {
 }
 
 /// Returns the `APIResourceList` for `/api/v1` or `/apis/<group>/<version>`, or `None` if it is not served.
-pub fn resources(kinds: &Scheme, group: &str, version: &str) -> Option<Value> {
+pub fn resources(scheme: &Scheme, group: &str, version: &str) -> Option<Value> {
     let mut resources = Vec::new();
-    for kind in kinds.all() {
-        if kind.group != group || kind.version != version {
+    for resource in scheme.all() {
+        if resource.group != group || resource.version != version {
             continue;
         }
-        resources.push(legacy_resource(kinds, kind));
+        resources.push(legacy_resource(scheme, resource));
         resources.extend(
-            kind.subresources
+            resource
+                .subresources
                 .iter()
-                .map(|item| legacy_subresource(kind, item)),
+                .map(|item| legacy_subresource(resource, item)),
         );
     }
     if resources.is_empty() {
@@ -110,38 +111,40 @@ struct Group<'a> {
 impl Group<'_> {
     /// Returns whether the group contains only custom resources.
     fn is_custom(&self) -> bool {
-        let mut kinds = self.versions.iter().flat_map(|version| &version.kinds);
-        kinds.all(|kind| kind.custom.is_some())
+        let mut resources = self.versions.iter().flat_map(|version| &version.resources);
+        resources.all(|resource| resource.custom.is_some())
     }
 }
 
 struct Version<'a> {
     name: &'a str,
-    kinds: Vec<&'a ApiResource>,
+    resources: Vec<&'a ApiResource>,
 }
 
 /// Groups resources by API group and version, both in order of first appearance.
-fn by_group_version(kinds: &Scheme) -> Vec<Group<'_>> {
+fn by_group_version(scheme: &Scheme) -> Vec<Group<'_>> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     let mut indices: HashMap<&str, usize> = HashMap::new();
-    for kind in kinds.all() {
-        let index = *indices.entry(&kind.group).or_insert(groups.len());
+    for resource in scheme.all() {
+        let index = *indices.entry(&resource.group).or_insert(groups.len());
         if index == groups.len() {
             groups.push(Group {
-                name: &kind.group,
+                name: &resource.group,
                 versions: Vec::new(),
             });
         }
         let versions = &mut groups[index].versions;
-        let known = versions.iter().position(|item| item.name == kind.version);
+        let known = versions
+            .iter()
+            .position(|item| item.name == resource.version);
         let version = known.unwrap_or_else(|| {
             versions.push(Version {
-                name: &kind.version,
-                kinds: Vec::new(),
+                name: &resource.version,
+                resources: Vec::new(),
             });
             versions.len() - 1
         });
-        versions[version].kinds.push(kind);
+        versions[version].resources.push(resource);
     }
     groups
 }
@@ -198,7 +201,7 @@ impl<'a> ApiGroupDiscovery<'a> {
         let versions = group.versions.iter().map(|version| ApiVersionDiscovery {
             version: version.name,
             resources: version
-                .kinds
+                .resources
                 .iter()
                 .copied()
                 .map(ApiResourceDiscovery::new)
@@ -213,41 +216,42 @@ impl<'a> ApiGroupDiscovery<'a> {
 }
 
 impl<'a> ApiResourceDiscovery<'a> {
-    fn new(kind: &'a ApiResource) -> Self {
+    fn new(resource: &'a ApiResource) -> Self {
         // For built-in resources, upstream leaves group and version empty if they equal the enclosing group version.
         // Clients fill them in.
-        let (group, version) = match kind.custom {
-            Some(_) => (kind.group.as_str(), kind.version.as_str()),
+        let (group, version) = match resource.custom {
+            Some(_) => (resource.group.as_str(), resource.version.as_str()),
             None => ("", ""),
         };
-        let subresources = kind
-            .subresources
-            .iter()
-            .map(|subresource| ApiSubresourceDiscovery {
-                subresource: &subresource.name,
-                response_kind: ResponseKind {
-                    group: subresource.group.as_deref().unwrap_or(group),
-                    version: subresource.version.as_deref().unwrap_or(version),
-                    kind: subresource.kind.as_deref().unwrap_or(&kind.kind),
-                },
-                verbs: &subresource.verbs,
-            });
+        let subresources =
+            resource
+                .subresources
+                .iter()
+                .map(|subresource| ApiSubresourceDiscovery {
+                    subresource: &subresource.name,
+                    response_kind: ResponseKind {
+                        group: subresource.group.as_deref().unwrap_or(group),
+                        version: subresource.version.as_deref().unwrap_or(version),
+                        kind: subresource.kind.as_deref().unwrap_or(&resource.kind),
+                    },
+                    verbs: &subresource.verbs,
+                });
         Self {
-            resource: &kind.plural,
+            resource: &resource.plural,
             response_kind: ResponseKind {
                 group,
                 version,
-                kind: &kind.kind,
+                kind: &resource.kind,
             },
-            scope: if kind.namespaced {
+            scope: if resource.namespaced {
                 "Namespaced"
             } else {
                 "Cluster"
             },
-            singular_resource: &kind.singular,
-            verbs: &kind.verbs,
-            short_names: &kind.short_names,
-            categories: &kind.categories,
+            singular_resource: &resource.singular,
+            verbs: &resource.verbs,
+            short_names: &resource.short_names,
+            categories: &resource.categories,
             subresources: subresources.collect(),
         }
     }
@@ -268,42 +272,46 @@ fn legacy_group(group: &Group<'_>) -> Value {
     })
 }
 
-fn legacy_resource(kinds: &Scheme, kind: &ApiResource) -> Value {
-    let mut resource = json!({
-        "name": kind.plural,
-        "singularName": kind.singular,
-        "namespaced": kind.namespaced,
-        "kind": kind.kind,
-        "verbs": kind.verbs,
+fn legacy_resource(scheme: &Scheme, resource: &ApiResource) -> Value {
+    let mut document = json!({
+        "name": resource.plural,
+        "singularName": resource.singular,
+        "namespaced": resource.namespaced,
+        "kind": resource.kind,
+        "verbs": resource.verbs,
     });
-    set_list_if_not_empty(&mut resource, "shortNames", &kind.short_names);
-    set_list_if_not_empty(&mut resource, "categories", &kind.categories);
-    let (group, version) = kind.stored();
-    if kind.is_stored() && kinds.find_resource(group, version, &kind.plural).is_some() {
-        resource["storageVersionHash"] = json!(storage_version_hash(kind));
+    set_list_if_not_empty(&mut document, "shortNames", &resource.short_names);
+    set_list_if_not_empty(&mut document, "categories", &resource.categories);
+    let (group, version) = resource.stored();
+    if resource.is_stored()
+        && scheme
+            .find_resource(group, version, &resource.plural)
+            .is_some()
+    {
+        document["storageVersionHash"] = json!(storage_version_hash(resource));
     }
-    resource
+    document
 }
 
-fn legacy_subresource(kind: &ApiResource, subresource: &Subresource) -> Value {
-    let mut resource = json!({
-        "name": format!("{}/{}", kind.plural, subresource.name),
+fn legacy_subresource(resource: &ApiResource, subresource: &Subresource) -> Value {
+    let mut document = json!({
+        "name": format!("{}/{}", resource.plural, subresource.name),
         "singularName": "",
-        "namespaced": kind.namespaced,
-        "kind": subresource.kind.as_deref().unwrap_or(&kind.kind),
+        "namespaced": resource.namespaced,
+        "kind": subresource.kind.as_deref().unwrap_or(&resource.kind),
         "verbs": subresource.verbs,
     });
     set_if_not_empty(
-        &mut resource,
+        &mut document,
         "group",
         subresource.group.as_deref().unwrap_or_default(),
     );
     set_if_not_empty(
-        &mut resource,
+        &mut document,
         "version",
         subresource.version.as_deref().unwrap_or_default(),
     );
-    resource
+    document
 }
 
 /// Returns a hash that lets clients detect a change of the storage version.
@@ -344,8 +352,8 @@ mod tests {
 
     #[test]
     fn legacy_resource_lists_match_upstream() {
-        let kinds = Scheme::builtin();
-        let apps = resources(kinds, "apps", "v1").unwrap();
+        let scheme = Scheme::builtin();
+        let apps = resources(scheme, "apps", "v1").unwrap();
         assert_eq!(apps["kind"], "APIResourceList");
         assert_eq!(apps["apiVersion"], "v1");
         assert_eq!(apps["groupVersion"], "apps/v1");
@@ -374,7 +382,7 @@ mod tests {
                 "verbs": ["get", "patch", "update"],
             })
         );
-        assert!(resources(kinds, "apps", "v2").is_none());
+        assert!(resources(scheme, "apps", "v2").is_none());
     }
 
     #[test]
@@ -403,9 +411,9 @@ mod tests {
 
     #[test]
     fn the_storage_hash_is_that_of_the_stored_version() {
-        let kinds = Scheme::builtin();
+        let scheme = Scheme::builtin();
         let hash = |group, version, plural| {
-            let list = resources(kinds, group, version).unwrap();
+            let list = resources(scheme, group, version).unwrap();
             find(&list["resources"], "name", plural)["storageVersionHash"].clone()
         };
         assert_eq!(hash("", "v1", "events"), "r2yiGXH7wu8=");

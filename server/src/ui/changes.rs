@@ -9,7 +9,7 @@ use holdfast_apiserver::storage::keys::OBJECT_PREFIX;
 use holdfast_apiserver::storage::{
     Event, KeyRange, KeyValue, Storage, WatchRequest, WatchResponse, Watcher,
 };
-use holdfast_apiserver::{Catalog, Query};
+use holdfast_apiserver::{Query, ResourceSet};
 use holdfast_machinery::json::{Text, Value, json};
 use holdfast_machinery::meta::time::timestamp;
 use holdfast_net::body::Body;
@@ -43,7 +43,7 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 struct ChangeStream {
     node: Node,
     storage: Arc<dyn Storage>,
-    catalog: watch::Receiver<Arc<Catalog>>,
+    resource_set: watch::Receiver<Arc<ResourceSet>>,
     /// Changes up to this revision predate the request, so their time must be looked up.
     start_revision: i64,
     viewer: Viewer,
@@ -54,7 +54,7 @@ impl Ui {
     /// and by compaction. The first line is a bookmark with the start revision.
     pub(super) fn changes(
         &self,
-        catalog: watch::Receiver<Arc<Catalog>>,
+        resource_set: watch::Receiver<Arc<ResourceSet>>,
         query: &Query,
         viewer: Viewer,
     ) -> Response<Body> {
@@ -70,7 +70,7 @@ impl Ui {
         let stream = ChangeStream {
             storage: self.storage.clone(),
             node: self.node.clone(),
-            catalog,
+            resource_set,
             start_revision: snapshot.revision,
             viewer,
         };
@@ -131,7 +131,7 @@ impl ChangeStream {
                 "MODIFIED"
             };
             let key = String::from_utf8_lossy(&kv.key);
-            let mut change = self.catalog.borrow().keys.parse(&key).fields();
+            let mut change = self.resource_set.borrow().keys.parse(&key).fields();
             let time = if kv.mod_revision > self.start_revision {
                 Some(now.clone())
             } else {

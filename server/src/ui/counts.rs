@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_apiserver::storage::keys::{OBJECT_PREFIX, end_of_prefix};
 use holdfast_apiserver::storage::{RangeRequest, Snapshot};
-use holdfast_apiserver::{Catalog, Query};
+use holdfast_apiserver::{Query, ResourceSet};
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
 use holdfast_store::internal::raft::node::Node;
@@ -18,12 +18,16 @@ const MAX_KEYS: i64 = 1000;
 
 impl Ui {
     /// Counts the objects in the index, without reading them.
-    pub(super) fn counts(&self, catalog: &Catalog, viewer: Viewer) -> Result<Value, Status> {
+    pub(super) fn counts(
+        &self,
+        resource_set: &ResourceSet,
+        viewer: Viewer,
+    ) -> Result<Value, Status> {
         let snapshot = self.storage.snapshot();
         let mut known = 0;
         let mut resources = Vec::new();
 
-        for resource in catalog.keys.resources() {
+        for resource in resource_set.keys.resources() {
             let prefix = format!("{OBJECT_PREFIX}{}/", resource.prefix);
             let count = self.count(&snapshot, &prefix)?;
             known += count;

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use holdfast_apiserver::storage::keys::{OBJECT_PREFIX, ParsedKey, SIGNING_KEY};
 use holdfast_apiserver::storage::{KeyVersion, StorageError, codec};
-use holdfast_apiserver::{Catalog, Query};
+use holdfast_apiserver::{Query, ResourceSet};
 use holdfast_machinery::apiextensions::without_conversion;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{Reason, Status};
@@ -20,7 +20,7 @@ const MAX_VALUE_BYTES: usize = 4 * 1024 * 1024;
 impl Ui {
     pub(super) async fn history(
         &self,
-        catalog: &Catalog,
+        resource_set: &ResourceSet,
         query: &Query,
         viewer: Viewer,
     ) -> Result<Value, Status> {
@@ -35,7 +35,7 @@ impl Ui {
             ));
         }
 
-        let parsed = catalog.keys.parse(key);
+        let parsed = resource_set.keys.parse(key);
         // As for any read of a Secret. A partitioned member would not learn that etcd's authentication was enabled
         // either.
         let is_etcd_key = !key.starts_with(OBJECT_PREFIX);

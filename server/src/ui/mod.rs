@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use holdfast_apiserver::storage::Storage;
-use holdfast_apiserver::{Extension, ExtensionRequest, bytes_response};
+use holdfast_apiserver::{UiHandler, UiRequest, bytes_response};
 use holdfast_machinery::auth::MASTERS_GROUP;
 use holdfast_machinery::json::{Text, Value};
 use holdfast_machinery::meta::status::Status;
@@ -64,7 +64,7 @@ impl Ui {
     }
 }
 
-impl Extension for Ui {
+impl UiHandler for Ui {
     fn serves_root(&self, headers: &HeaderMap) -> bool {
         prefers_html(headers)
     }
@@ -79,11 +79,11 @@ impl Extension for Ui {
 
     fn serve<'a>(
         &'a self,
-        request: ExtensionRequest<'a>,
+        request: UiRequest<'a>,
     ) -> BoxFuture<'a, Result<Option<Response<Body>>, Status>> {
         Box::pin(async move {
             let query = request.query;
-            let catalog = request.catalog.borrow().clone();
+            let resource_set = request.resource_set.borrow().clone();
             let viewer = Viewer {
                 is_admin: request.user.is_in_group(MASTERS_GROUP),
             };
@@ -91,11 +91,11 @@ impl Extension for Ui {
                 "" => text("text/html; charset=utf-8", PAGE),
                 "page.css" => text("text/css; charset=utf-8", STYLE),
                 "page.js" => text("text/javascript; charset=utf-8", SCRIPT),
-                "changes" => self.changes(request.catalog, query, viewer),
+                "changes" => self.changes(request.resource_set, query, viewer),
                 "members" => json(&self.members().await),
-                "counts" => json(&self.counts(&catalog, viewer)?),
+                "counts" => json(&self.counts(&resource_set, viewer)?),
                 "keys" => json(&self.etcd_keys(query, viewer)?),
-                "history" => json(&self.history(&catalog, query, viewer).await?),
+                "history" => json(&self.history(&resource_set, query, viewer).await?),
                 _ => return Ok(None),
             })))
         })

@@ -31,11 +31,11 @@ fn prepare(manifest: &Manifest, object: &mut Value) {
     if !object["metadata"].is_object() {
         object["metadata"] = json!({});
     }
-    if manifest.kind.namespaced {
+    if manifest.resource.namespaced {
         object["metadata"]["namespace"] = json!("fuzz");
     }
-    object["apiVersion"] = manifest.kind.api_version().into();
-    object["kind"] = manifest.kind.kind.clone().into();
+    object["apiVersion"] = manifest.resource.api_version().into();
+    object["kind"] = manifest.resource.kind.clone().into();
     object["metadata"]["uid"] = json!("00000000-0000-0000-0000-000000000000");
     object["metadata"]["creationTimestamp"] = json!("2026-01-02T03:04:05Z");
 }
@@ -64,9 +64,9 @@ fn without_zeros(value: Value) -> Value {
 
 /// Returns whether a body is accepted, and checks that an accepted body round-trips.
 fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
-    let kind = manifest.kind;
+    let resource = manifest.resource;
     let schemas = Models::builtin();
-    let Ok(decoded) = decode(media(format), body, schemas, kind.schema) else {
+    let Ok(decoded) = decode(media(format), body, schemas, resource.schema) else {
         return false;
     };
     let mut object = decoded.value;
@@ -74,34 +74,34 @@ fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         return false;
     }
     prepare(manifest, &mut object);
-    defaulting::set_defaults(kind, &mut object);
-    defaulting::prepare_for_create(kind, &mut object);
+    defaulting::set_defaults(resource, &mut object);
+    defaulting::prepare_for_create(resource, &mut object);
     let _ = printers::object_table(
-        kind,
+        resource,
         &object,
         IncludeObject::Object,
         true,
         json!({}),
         1_767_323_045,
     );
-    if !holdfast_machinery::strategy::validate_create(kind, &object).is_empty() {
+    if !holdfast_machinery::strategy::validate_create(resource, &object).is_empty() {
         return false;
     }
     // The object must round-trip through every decoder.
     let text = object.to_string();
     let again: Value = serde_json::from_str(&text).unwrap();
     assert_eq!(again, object, "parsed again");
-    let strict = decode(MediaType::Json, text.as_bytes(), schemas, kind.schema).unwrap();
+    let strict = decode(MediaType::Json, text.as_bytes(), schemas, resource.schema).unwrap();
     assert_eq!(strict.strict_errors, Vec::<String>::new());
     assert_eq!(strict.value, object, "decoded again");
-    let conforming = conform(object.clone(), schemas, kind.schema.unwrap()).unwrap();
+    let conforming = conform(object.clone(), schemas, resource.schema.unwrap()).unwrap();
     assert_eq!(conforming.value, object, "checked against the schema again");
-    let mut typed = Vec::new();
-    let of = MessageType::for_kind(&kind.api_version(), &kind.kind).unwrap();
-    let written = Encoder::default().encode(of, text.as_bytes(), &mut typed);
+    let mut protobuf = Vec::new();
+    let message_type = MessageType::for_kind(&resource.api_version(), &resource.kind).unwrap();
+    let written = Encoder::default().encode(message_type, text.as_bytes(), &mut protobuf);
     written.unwrap();
-    let typed = decode(MediaType::Protobuf, &typed, schemas, kind.schema).unwrap();
-    assert_eq!(typed.strict_errors, Vec::<String>::new());
+    let protobuf = decode(MediaType::Protobuf, &protobuf, schemas, resource.schema).unwrap();
+    assert_eq!(protobuf.strict_errors, Vec::<String>::new());
     let normalize = |object: &Value| {
         let mut object = without_zeros(object.clone());
         // Protobuf omits the kind of embedded objects.
@@ -114,21 +114,21 @@ fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
         object
     };
     assert_eq!(
-        normalize(&typed.value),
+        normalize(&protobuf.value),
         normalize(&object),
         "read from protobuf"
     );
     let mut filled = object.clone();
-    defaulting::set_defaults(kind, &mut filled);
-    defaulting::prepare_for_update(kind, &mut filled, &object);
+    defaulting::set_defaults(resource, &mut filled);
+    defaulting::prepare_for_update(resource, &mut filled, &object);
     assert_eq!(filled, object, "defaulted again");
     // Some resources require a resourceVersion on update.
     filled["metadata"]["resourceVersion"] = json!("1");
-    let errors = holdfast_machinery::strategy::validate_update(kind, &filled, &filled, "");
+    let errors = holdfast_machinery::strategy::validate_update(resource, &filled, &filled, "");
     assert!(errors.is_empty(), "updated with itself: {errors:?}");
     let mut stored = object.clone();
-    conversion::to_stored(kind, &mut stored);
-    conversion::to_served(kind, &mut stored);
+    conversion::to_stored(resource, &mut stored);
+    conversion::to_served(resource, &mut stored);
     assert_eq!(stored, object, "stored and served");
     true
 }
@@ -145,7 +145,7 @@ fn is_patch_accepted(rng: &mut Rng, manifest: &Manifest) -> bool {
         PatchType::Json => json!([{ "op": "add", "path": "/spec", "value": patch.value }]),
         _ => patch.value,
     };
-    let crd = manifest.kind.schema;
+    let crd = manifest.resource.schema;
     let mut old = Value::from_serialize(&manifest.object);
     let patched = patch::apply(patch_type, &old, &value, schemas, crd);
     let Ok(patched) = patched else {
@@ -160,9 +160,9 @@ fn is_patch_accepted(rng: &mut Rng, manifest: &Manifest) -> bool {
     let mut object = conforming.value;
     prepare(manifest, &mut old);
     prepare(manifest, &mut object);
-    defaulting::set_defaults(manifest.kind, &mut object);
-    defaulting::prepare_for_update(manifest.kind, &mut object, &old);
-    holdfast_machinery::strategy::validate_update(manifest.kind, &object, &old, "").is_empty()
+    defaulting::set_defaults(manifest.resource, &mut object);
+    defaulting::prepare_for_update(manifest.resource, &mut object, &old);
+    holdfast_machinery::strategy::validate_update(manifest.resource, &object, &old, "").is_empty()
 }
 
 #[test]

@@ -153,7 +153,7 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
                 .with(media(format), encoded(format, &object));
             let response = api.send(&request);
             // A CRD's name must match its group and plural, so a renamed one is rejected.
-            let is_named = manifest.kind.kind == "CustomResourceDefinition" && number > 0;
+            let is_named = manifest.resource.kind == "CustomResourceDefinition" && number > 0;
             assert!(
                 response.status == 201 || is_named,
                 "{format:?} {object}: {}",
@@ -201,7 +201,7 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
     for manifest in &manifests {
         if kinds
             .iter()
-            .all(|one| !std::ptr::eq(one.kind, manifest.kind))
+            .all(|one| !std::ptr::eq(one.resource, manifest.resource))
         {
             kinds.push(manifest);
         }
@@ -232,7 +232,7 @@ fn nearly_valid_bodies_never_break_the_server_or_its_data() {
             assert_eq!(got.status, 200, "seed {seed}: {at}: {}", got.text());
             let got = got.json();
             assert_eq!(got["metadata"], item["metadata"], "seed {seed}: {at}");
-            assert_eq!(got["kind"], manifest.kind.kind, "seed {seed}: {at}");
+            assert_eq!(got["kind"], manifest.resource.kind, "seed {seed}: {at}");
             let same = connection.call(&put(at.as_str(), &got)).unwrap();
             if same.status != 200 || same.json() != got {
                 changed.push(format!("{got}\nbecame\n{}", same.text()));

@@ -18,7 +18,7 @@ const FILES: [&str; 6] = [
 pub(crate) struct Manifest {
     pub(crate) yaml: String,
     pub(crate) object: Value,
-    pub(crate) kind: &'static ApiResource,
+    pub(crate) resource: &'static ApiResource,
 }
 
 impl Manifest {
@@ -33,9 +33,9 @@ impl Manifest {
                 let object = serde_json::to_value(object.unwrap().value).unwrap();
                 let (group, version) = Self::group_version(&object);
                 let kind = object["kind"].as_str().unwrap();
-                let kind = Scheme::builtin().find_kind(group, version, kind);
+                let resource = Scheme::builtin().find_kind(group, version, kind);
                 Self {
-                    kind: kind.unwrap_or_else(|| panic!("{yaml}")),
+                    resource: resource.unwrap_or_else(|| panic!("{yaml}")),
                     yaml,
                     object,
                 }
@@ -54,14 +54,14 @@ impl Manifest {
 
     /// Returns the collection path to which the manifest is posted.
     pub(crate) fn collection(&self, namespace: &str) -> String {
-        let root = match self.kind.group.as_str() {
-            "" => format!("/api/{}", self.kind.version),
-            group => format!("/apis/{group}/{}", self.kind.version),
+        let root = match self.resource.group.as_str() {
+            "" => format!("/api/{}", self.resource.version),
+            group => format!("/apis/{group}/{}", self.resource.version),
         };
-        if self.kind.namespaced {
-            format!("{root}/namespaces/{namespace}/{}", self.kind.plural)
+        if self.resource.namespaced {
+            format!("{root}/namespaces/{namespace}/{}", self.resource.plural)
         } else {
-            format!("{root}/{}", self.kind.plural)
+            format!("{root}/{}", self.resource.plural)
         }
     }
 }

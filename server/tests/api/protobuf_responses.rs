@@ -10,9 +10,11 @@ use super::manifests::Manifest;
 const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
 
 fn to_protobuf(json: &[u8]) -> Vec<u8> {
-    let typed = MessageType::for_object(json).unwrap();
+    let message_type = MessageType::for_object(json).unwrap();
     let mut out = Vec::new();
-    Encoder::default().encode(typed, json, &mut out).unwrap();
+    Encoder::default()
+        .encode(message_type, json, &mut out)
+        .unwrap();
     out
 }
 
@@ -39,10 +41,12 @@ fn frame(watch: &mut Watch) -> Vec<u8> {
 /// Encodes a watch event as [`frame`] returns it.
 fn event(event_type: &str, object: &Value) -> Vec<u8> {
     let json = object.to_string();
-    let typed = MessageType::for_object(json.as_bytes()).unwrap();
+    let message_type = MessageType::for_object(json.as_bytes()).unwrap();
     let (mut encoded, mut out) = (Vec::new(), Vec::new());
-    let mut writer = Encoder::default();
-    writer.encode(typed, json.as_bytes(), &mut encoded).unwrap();
+    let mut encoder = Encoder::default();
+    encoder
+        .encode(message_type, json.as_bytes(), &mut encoded)
+        .unwrap();
     holdfast_machinery::serializer::encode::protobuf::encode_watch_event(
         event_type, &encoded, &mut out,
     );
@@ -52,9 +56,9 @@ fn event(event_type: &str, object: &Value) -> Vec<u8> {
 #[test]
 fn every_resource_is_the_same_in_protobuf_and_in_json() {
     let api = Api::start();
-    api.namespace("typed");
-    for manifest in Manifest::all("typed") {
-        let collection = manifest.collection("typed");
+    api.namespace("protobuf");
+    for manifest in Manifest::all("protobuf") {
+        let collection = manifest.collection("protobuf");
         api.create(&collection, &manifest.object);
         let path = format!("{collection}/{}", manifest.name());
         // A controller may still be updating the object.
@@ -81,7 +85,7 @@ fn every_resource_is_the_same_in_protobuf_and_in_json() {
 #[test]
 fn large_lists_use_chunked_encoding() {
     let api = Api::shared();
-    let path = api.namespace("typed-pieces");
+    let path = api.namespace("protobuf-chunks");
     let mut version = String::new();
     for number in 0..40 {
         let mut object = config_map(&format!("a{number:02}"));
@@ -102,7 +106,7 @@ fn large_lists_use_chunked_encoding() {
 #[test]
 fn write_responses_and_errors_are_encoded_as_protobuf() {
     let api = Api::shared();
-    let path = api.namespace("typed-writes");
+    let path = api.namespace("protobuf-writes");
     let created = api.send(&post(path.as_str(), &config_map("a")).accept(PROTOBUF));
     let at = format!("{path}/a");
     let json = api.send(&get(at.as_str()));
@@ -128,7 +132,7 @@ fn write_responses_and_errors_are_encoded_as_protobuf() {
 #[test]
 fn protobuf_watches_deliver_the_same_events() {
     let api = Api::shared();
-    let path = api.namespace("typed-watch");
+    let path = api.namespace("protobuf-watch");
     let first = api.create(&path, &config_map("a"));
     // The first watch shares encoded events with other watches, the second does not, and the third is metadata-only.
     for (query, accept) in [
@@ -144,9 +148,8 @@ fn protobuf_watches_deliver_the_same_events() {
             }),
             _ => object.clone(),
         };
-        let collect_events =
-            get(format!("{path}?watch=true&timeoutSeconds=20{query}")).accept(accept);
-        let mut watch = Watch::open(&api.endpoint, &collect_events).unwrap();
+        let request = get(format!("{path}?watch=true&timeoutSeconds=20{query}")).accept(accept);
+        let mut watch = Watch::open(&api.endpoint, &request).unwrap();
         let media = watch
             .headers
             .iter()

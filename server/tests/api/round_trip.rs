@@ -83,7 +83,7 @@ fn rewriting_a_manifest_creates_no_revision() {
             response.text()
         );
         let created = response.json();
-        let location = format!("{} {}", manifest.kind.kind, manifest.name());
+        let location = format!("{} {}", manifest.resource.kind, manifest.name());
         assert_subset(&manifest.object, &created, &location);
 
         let at = format!("{collection}/{}", manifest.name());
@@ -118,7 +118,7 @@ fn rewriting_a_manifest_creates_no_revision() {
             again.retain(|(case, _)| !case.starts_with("strategic"));
         }
         // As upstream, a pod's manifest lacks the fields added by admission, and those cannot be removed.
-        if !manifest.kind.needs_version && manifest.kind.kind != "Pod" {
+        if !manifest.resource.needs_version && manifest.resource.kind != "Pod" {
             again.push((
                 "PUT of the manifest",
                 Request::new("PUT", at.as_str()).with(YAML, manifest.yaml.as_str()),
@@ -144,7 +144,7 @@ fn rewriting_a_manifest_creates_no_revision() {
             changed.push(format!("{location}, labelled: {labelled}\nbecame\n{again}"));
         }
         // The data of a ControllerRevision is arbitrary JSON, including null.
-        if manifest.kind.kind != "ControllerRevision" {
+        if manifest.resource.kind != "ControllerRevision" {
             for object in [&created, &labelled] {
                 assert_no_nulls(object, &location);
             }
@@ -155,7 +155,7 @@ fn rewriting_a_manifest_creates_no_revision() {
 
 /// Waits until a controller has filled in the status of a new object. Returns false if no controller does.
 fn wait_for_controller(api: &Api, manifest: &Manifest, at: &str) -> bool {
-    let is_quota = manifest.kind.kind == "ResourceQuota";
+    let is_quota = manifest.resource.kind == "ResourceQuota";
     if is_quota {
         api.wait(at, |response| response.json()["status"]["used"].is_object());
     }
@@ -169,13 +169,13 @@ fn lists_and_watches_of_every_resource_return_the_same_objects_as_gets() {
     api.namespace("as-itself");
     for manifest in Manifest::all("as-itself")
         .iter()
-        .filter(|manifest| manifest.kind.namespaced)
+        .filter(|manifest| manifest.resource.namespaced)
     {
         let collection = manifest.collection("as-itself");
         api.create(&collection, &manifest.object);
         wait_for_controller(&api, manifest, &format!("{collection}/{}", manifest.name()));
         let list = api.read(&collection);
-        assert_eq!(list["kind"], format!("{}List", manifest.kind.kind));
+        assert_eq!(list["kind"], format!("{}List", manifest.resource.kind));
         let items = list["items"].as_array().unwrap();
         let found = items
             .iter()

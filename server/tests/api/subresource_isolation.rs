@@ -79,23 +79,25 @@ fn every_subresource_changes_only_its_own_fields() {
         paths.push(format!("{collection}/{}", name.as_str().unwrap()));
     }
     // Subresources with a different kind, such as `scale`, cannot carry the object's fields.
-    let writable = |kind: &holdfast_machinery::scheme::api_resource::ApiResource| -> Vec<String> {
-        let all = kind.subresources.iter();
-        let same_kind =
-            all.filter(|one| one.kind.is_none() && one.verbs.iter().any(|verb| verb == "update"));
-        same_kind.map(|one| one.name.clone()).collect()
-    };
+    let writable =
+        |resource: &holdfast_machinery::scheme::api_resource::ApiResource| -> Vec<String> {
+            let all = resource.subresources.iter();
+            let same_kind = all
+                .filter(|one| one.kind.is_none() && one.verbs.iter().any(|verb| verb == "update"));
+            same_kind.map(|one| one.name.clone()).collect()
+        };
     for path in paths {
         let mut stored = api.read(&path);
         let version = stored["apiVersion"].as_str().unwrap();
         let (group, version) = version.rsplit_once('/').unwrap_or(("", version));
-        let kind = Scheme::builtin().find_kind(group, version, stored["kind"].as_str().unwrap());
-        let kind = kind.unwrap();
+        let resource =
+            Scheme::builtin().find_kind(group, version, stored["kind"].as_str().unwrap());
+        let resource = resource.unwrap();
         let mut all = Vec::new();
         for part in ["spec", "status"] {
             changes(&format!("/{part}"), &stored[part], &mut all);
         }
-        for subresource in writable(kind) {
+        for subresource in writable(resource) {
             for (pointer, other) in all
                 .iter()
                 .filter(|(pointer, _)| !owns(&subresource, pointer))
@@ -112,7 +114,7 @@ fn every_subresource_changes_only_its_own_fields() {
                     stored = api.read(&path);
                 };
                 if response.status == 200 {
-                    tested.insert((kind.kind.clone(), subresource.clone()));
+                    tested.insert((resource.kind.clone(), subresource.clone()));
                     let written = response.json();
                     assert_eq!(
                         written.pointer(pointer),
@@ -125,11 +127,11 @@ fn every_subresource_changes_only_its_own_fields() {
             }
         }
     }
-    let kinds = Scheme::builtin().all().iter();
-    let all = kinds.flat_map(|kind| {
-        writable(kind)
+    let resources = Scheme::builtin().all().iter();
+    let all = resources.flat_map(|resource| {
+        writable(resource)
             .into_iter()
-            .map(|name| (kind.kind.clone(), name))
+            .map(|name| (resource.kind.clone(), name))
     });
     let untested: Vec<_> = all.filter(|one| !tested.contains(one)).collect();
     assert!(

@@ -86,9 +86,9 @@ fn a_scale_shows_and_changes_only_the_replicas() {
         .replace("configmaps", "deployments");
     let created = api.create(&path, &deployment("a"));
     let at = format!("{path}/a/scale");
-    let scale = api.read(&at);
+    let initial = api.read(&at);
     assert_eq!(
-        (&scale["kind"], &scale["apiVersion"]),
+        (&initial["kind"], &initial["apiVersion"]),
         (&json!("Scale"), &json!("autoscaling/v1"))
     );
     for name in [
@@ -98,11 +98,14 @@ fn a_scale_shows_and_changes_only_the_replicas() {
         "resourceVersion",
         "creationTimestamp",
     ] {
-        assert_eq!(scale["metadata"][name], created["metadata"][name], "{name}");
+        assert_eq!(
+            initial["metadata"][name], created["metadata"][name],
+            "{name}"
+        );
     }
-    assert_eq!(scale["spec"]["replicas"], 1);
+    assert_eq!(initial["spec"]["replicas"], 1);
     assert_eq!(
-        scale["status"],
+        initial["status"],
         json!({ "replicas": 0, "selector": "app=a" })
     );
     let scaled = api

@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use holdfast_client::ListOptions;
 use holdfast_proto::command::membership::Voters;
 use holdfast_proto::command::{Batch, Command, Membership};
-use holdfast_proto::peer::append_response::Result as Appended;
+use holdfast_proto::peer::append_response::Result as AppendResult;
 use holdfast_proto::peer::entry::Payload;
 use holdfast_proto::peer::peer_client::PeerClient;
 use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
@@ -154,7 +154,7 @@ impl Forger {
         }
     }
 
-    fn remembered(&mut self) -> PeerProgress {
+    fn peer_progress(&mut self) -> PeerProgress {
         PeerProgress {
             boot_count: self.number(),
             term: self.number(),
@@ -266,7 +266,7 @@ impl Forger {
             11 => unary!(
                 hello,
                 HandshakeRequest {
-                    expected_progress: self.maybe(Self::remembered),
+                    expected_progress: self.maybe(Self::peer_progress),
                     applied: self.maybe(Self::id),
                 }
             ),
@@ -453,7 +453,7 @@ async fn learner_returns_to_the_real_leader_after_following_a_forged_one() {
         .channel();
     let responses = PeerClient::new(channel).append(request).await.unwrap();
     let response = responses.into_inner().next().await.unwrap().unwrap();
-    assert!(matches!(response.result, Some(Appended::Matched(_))));
+    assert!(matches!(response.result, Some(AppendResult::Matched(_))));
 
     let voter = start("a", &peers[0], "new", &alone);
     let client = holdfast_client::raw::connect(voter.endpoint.clone())

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use holdfast_testkit::real::{Etcd, peer_url, run_tool};
+use holdfast_testkit::upstream_etcd::Etcd;
+use holdfast_testkit::upstream_etcd::peer_url;
+use holdfast_testkit::upstream_etcd::run_tool;
 use holdfast_testkit::{Node, free_port};
 
 /// Starts Holdfast as the member `m1`.

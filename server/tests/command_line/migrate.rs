@@ -14,7 +14,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use holdfast_testkit::certificates::CertificateAuthority;
-use holdfast_testkit::real::check_version;
+use holdfast_testkit::upstream_etcd::check_version;
 use holdfast_testkit::{Node, free_port, tool, tools};
 
 use super::drop_in::{KUBEADM, arguments};

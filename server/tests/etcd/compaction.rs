@@ -59,7 +59,7 @@ fn disk(data: &Path, before: i64) -> Disk {
         })
         .unwrap();
     engine
-        .scan(Family::Log, &[], None, &mut |key, _, _| {
+        .scan(Family::Changelog, &[], None, &mut |key, _, _| {
             changes += usize::from(schema::log_key(key).unwrap().0 < before);
             Step::Next
         })

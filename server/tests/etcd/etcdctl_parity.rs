@@ -5,7 +5,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use holdfast_testkit::real::{self, Etcd};
+use holdfast_testkit::upstream_etcd;
+use holdfast_testkit::upstream_etcd::Etcd;
 use holdfast_testkit::{Node, check, etcdctl, eventually, http};
 use serde_json::json;
 
@@ -147,7 +148,7 @@ fn assert_same_output(node: &Node, etcd: &Etcd, commands: &[(&[&str], &str)]) {
 
 /// Starts a fresh pair of servers.
 fn servers() -> (tempfile::TempDir, Node, Etcd) {
-    real::check_version();
+    upstream_etcd::check_version();
     let dir = tempfile::tempdir().unwrap();
     let peer = "--initial-advertise-peer-urls=http://127.0.0.1:1";
     let node = Node::start_with(
@@ -694,7 +695,7 @@ fn sorted(mut lines: Vec<String>) -> Vec<String> {
 
 #[test]
 fn live_watches_and_their_progress_print_the_same() {
-    real::check_version();
+    upstream_etcd::check_version();
     let dir = tempfile::tempdir().unwrap();
     let short_interval = "--watch-progress-notify-interval=1s";
     let node = Node::start_with(&dir.path().join("data"), &[short_interval]);

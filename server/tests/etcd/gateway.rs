@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_state::backup::bolt::read::Database;
 use holdfast_testkit::http::{Response, call, chunk, get, head, open, post};
-use holdfast_testkit::real::Etcd;
+use holdfast_testkit::upstream_etcd::Etcd;
 use holdfast_testkit::{Node, free_port};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
@@ -599,7 +599,7 @@ fn content_headers(response: &Response) -> Vec<&(String, String)> {
 
 #[test]
 fn gateway_responses_match_etcd() {
-    holdfast_testkit::real::check_version();
+    holdfast_testkit::upstream_etcd::check_version();
     let etcd = Etcd::start();
     let (_dir, node) = start(&["--cors=*"]);
     let (a, b, c) = (base64("a"), base64("b"), base64("c"));

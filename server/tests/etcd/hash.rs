@@ -10,7 +10,8 @@ use holdfast_proto::etcd::etcdserverpb::{
     TxnRequest,
 };
 use holdfast_testkit::Node;
-use holdfast_testkit::real::{Etcd, peer_url};
+use holdfast_testkit::upstream_etcd::Etcd;
+use holdfast_testkit::upstream_etcd::peer_url;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

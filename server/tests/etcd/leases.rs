@@ -5,7 +5,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use holdfast_testkit::http::{self, post};
-use holdfast_testkit::real::{self, Etcd};
+use holdfast_testkit::upstream_etcd;
+use holdfast_testkit::upstream_etcd::Etcd;
 use holdfast_testkit::{Node, etcdctl, eventually};
 use serde_json::{Value, json};
 
@@ -189,7 +190,7 @@ fn leases_survive_a_restart() {
 
 #[test]
 fn commands_on_leases_and_locks_print_the_same() {
-    real::check_version();
+    upstream_etcd::check_version();
     let (_dir, node) = start();
     let etcd = Etcd::start();
     for endpoint in [&node.endpoint, &etcd.endpoint] {

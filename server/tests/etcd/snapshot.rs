@@ -13,7 +13,10 @@ use holdfast_proto::etcd::etcdserverpb::{
     SnapshotRequest, TxnRequest,
 };
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
-use holdfast_testkit::real::{Etcd, check_version, peer_url, run_tool};
+use holdfast_testkit::upstream_etcd::Etcd;
+use holdfast_testkit::upstream_etcd::check_version;
+use holdfast_testkit::upstream_etcd::peer_url;
+use holdfast_testkit::upstream_etcd::run_tool;
 use holdfast_testkit::{Node, eventually_async, http};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

@@ -9,8 +9,10 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use holdfast_client::Client;
 use holdfast_net::tls::{Identity, Protocol, Settings, Tls};
+use holdfast_testkit::Node;
 use holdfast_testkit::certificates::CertificateAuthority;
-use holdfast_testkit::{Node, http as http1, real};
+use holdfast_testkit::http as http1;
+use holdfast_testkit::upstream_etcd;
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http2;
@@ -324,9 +326,9 @@ fn a_certificate_that_expires_within_30_days_is_logged() {
 fn launch(program: &Path, data_dir: &Path, endpoint: &str, flags: &[String]) -> Node {
     let metrics = format!("127.0.0.1:{}", holdfast_testkit::free_port());
     let flags = [&[format!("--listen-metrics-urls=http://{metrics}")], flags].concat();
-    let urls = [&*format!("https://{endpoint}"), &real::peer_url()];
+    let urls = [&*format!("https://{endpoint}"), &upstream_etcd::peer_url()];
     let mut node = Node::single(program, data_dir, urls, &flags);
-    node.wait_until(|| real::is_healthy(&metrics));
+    node.wait_until(|| upstream_etcd::is_healthy(&metrics));
     node
 }
 

@@ -50,7 +50,7 @@ impl FlushWorker {
     }
 
     fn flush(&self, engine: &dyn StateEngine) -> Result<Option<SnapshotMeta>, StoreError> {
-        if mutant::is_on("purge-before-flush") {
+        if mutant::is_enabled("purge-before-flush") {
             return holdfast_state::engine::meta::current(engine);
         }
         engine.flush()?;

@@ -77,14 +77,14 @@ impl PendingBatches {
             None => self.core.committed(first),
             Some(error) => self.core.fail(first, &error),
         }
-        self.core.proposals.end_flight();
+        self.core.proposals.release_inflight();
     }
 
     fn end(&self, error: &NodeError) {
         let sequences = self.sequences.lock().take();
         for first in sequences.into_iter().flatten() {
             self.core.fail(first, error);
-            self.core.proposals.end_flight();
+            self.core.proposals.release_inflight();
         }
     }
 }
@@ -139,10 +139,10 @@ impl Forwarder {
             sequences: Mutex::new(Some(Vec::new())),
         });
         let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
-        let link = self.transport.link(leader, "forward");
+        let peer_client = self.transport.peer_client(leader, "forward");
         let (core, task_pending) = (self.core.clone(), pending.clone());
         drop(R::spawn(async move {
-            let opened = link.forward(Box::pin(requests));
+            let opened = peer_client.forward(Box::pin(requests));
             let error = receive_responses::<R>(&core, leader, opened, &task_pending).await;
             if error == NodeError::LeaderChanged
                 && task_pending
@@ -170,7 +170,7 @@ async fn receive_responses<R: AsyncRuntime>(
     opened: BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>>,
     pending: &PendingBatches,
 ) -> NodeError {
-    let mut responses = match until_deposed::<R, _>(core, leader, opened).await {
+    let mut responses = match until_leader_changes::<R, _>(core, leader, opened).await {
         Some(Ok(responses)) => responses,
         // Nothing was sent, or the leader rejected the stream.
         Some(Err(PeerError::NotConnected(_) | PeerError::Rejected(_) | PeerError::Removed(_))) => {
@@ -178,7 +178,8 @@ async fn receive_responses<R: AsyncRuntime>(
         }
         Some(Err(PeerError::Interrupted(_))) | None => return unknown_outcome(),
     };
-    while let Some(Some(Ok(response))) = until_deposed::<R, _>(core, leader, responses.next()).await
+    while let Some(Some(Ok(response))) =
+        until_leader_changes::<R, _>(core, leader, responses.next()).await
     {
         // A leader with a newer version may send an unknown outcome.
         let outcome = Outcome::try_from(response.outcome).unwrap_or(Outcome::Unknown);
@@ -189,14 +190,14 @@ async fn receive_responses<R: AsyncRuntime>(
 
 /// Returns the error for a batch that may or may not have been applied.
 fn unknown_outcome() -> NodeError {
-    if mutant::is_on("unknown-said-refused") {
+    if mutant::is_enabled("unknown-outcome-reported-as-rejected") {
         return NodeError::NoLeader;
     }
     NodeError::LeaderChanged
 }
 
 /// Awaits `operation`. Returns `None` if the leader changes first.
-async fn until_deposed<R: AsyncRuntime, F: Future + Unpin + Send>(
+async fn until_leader_changes<R: AsyncRuntime, F: Future + Unpin + Send>(
     core: &Core,
     leader: u64,
     mut operation: F,

@@ -210,7 +210,7 @@ async fn renew_local(core: &Core, ids: &[i64]) -> Outcome {
     let renew = || Vec::from_iter(ids.iter().map(|&id| core.lessor.renew(id, now)));
     // The leases must not expire during the leadership confirmation.
     renew();
-    if !mutant::is_on("renewal-unconfirmed") {
+    if !mutant::is_enabled("renewal-unconfirmed") {
         core.reads.submit(now, RPC_TIMEOUT)?.await?;
     }
     // A follower may apply a grant or a revoke before the leader does. Only now has the leader applied everything that

@@ -166,7 +166,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<Types<R>>) -> Result<(), io::Error> {
-        if mutant::is_on("vote-forgotten") {
+        if mutant::is_enabled("vote-forgotten") {
             return Ok(());
         }
         let vote = store_vote(vote);
@@ -199,7 +199,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     {
         let entries: Vec<Entry> = entries.into_iter().map(store_entry).collect();
         let mut callback = Some(callback);
-        if let Some(early) = callback.take_if(|_| mutant::is_on("ack-before-sync")) {
+        if let Some(early) = callback.take_if(|_| mutant::is_enabled("ack-before-sync")) {
             early.io_completed(Ok(()));
         }
         let core = self.core.clone();

@@ -14,7 +14,7 @@
 //! - `leadership`: leadership transfer. `connectivity`: makes a partly unreachable leader step down.
 //! - `membership`: reconciles the Raft configuration with the member table.
 //! - `apply`: the worker that owns the state machine. `flush`: the worker that makes its state durable.
-//! - `reconcile`: checks at startup that the state and the log are consistent.
+//! - `startup_check`: checks at startup that the state and the log are consistent.
 //! - `driver`: periodic maintenance, log purging and shutdown. `auto_compaction`, `defragment`: database maintenance.
 
 pub(crate) mod apply;
@@ -43,12 +43,12 @@ mod network;
 pub mod node;
 mod proposer;
 mod read_index;
-pub mod reconcile;
 mod snapshot_receiver;
 mod snapshot_sender;
 #[cfg(test)]
 mod snapshot_tests;
 mod start;
+pub mod startup_check;
 mod state_machine;
 #[cfg(test)]
 mod storage_tests;

@@ -94,7 +94,7 @@ fn timed_out<R: AsyncRuntime>() -> RPCError<Types<R>> {
 impl Peer {
     fn stream_link(&mut self) -> &Arc<dyn PeerLink> {
         self.stream_link
-            .get_or_insert_with(|| self.transport.link(self.to, "log"))
+            .get_or_insert_with(|| self.transport.peer_client(self.to, "log"))
     }
 }
 
@@ -134,7 +134,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
     {
-        let link = self.stream_link().clone();
+        let peer_client = self.stream_link().clone();
         let (peer_progress, to) = (self.peer_progress.clone(), self.to);
         let connectivity = self.connectivity.clone();
         Box::pin(async move {
@@ -157,7 +157,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                 sending.sent(request.prev_log_id, last.or(request.prev_log_id));
                 wire::append_request(request)
             });
-            let opened = link.append(Box::pin(requests));
+            let opened = peer_client.append(Box::pin(requests));
             let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
             let responses = match R::timeout(timeout, opened).await.map_err(|_| timed_out())? {
                 Ok(responses) => responses,
@@ -273,10 +273,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
-        let link = self.transport.link(self.to, "snapshot");
+        let peer_client = self.transport.peer_client(self.to, "snapshot");
         let recipient = wire::Recipient::from_own_vote(&vote);
         let state = (snapshot.snapshot, &self.reader);
-        let sending = snapshot_sender::send::<R>(&*link, self.to, wire::vote(&vote), state);
+        let sending = snapshot_sender::send::<R>(&*peer_client, self.to, wire::vote(&vote), state);
         match future::select(Box::pin(sending), Box::pin(cancel)).await {
             Either::Left((Ok(Some(vote)), _)) => match wire::validate_vote(Some(vote), recipient) {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),

@@ -305,12 +305,12 @@ impl ProposalQueue {
     }
 
     /// Records that a batch was submitted to the local log or forwarded to the leader.
-    pub(crate) fn begin_flight(&self) {
+    pub(crate) fn acquire_inflight(&self) {
         self.in_flight.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Records that a batch was committed or has failed.
-    pub(crate) fn end_flight(&self) {
+    pub(crate) fn release_inflight(&self) {
         self.in_flight.fetch_sub(1, Ordering::SeqCst);
         self.queue.wake();
     }
@@ -473,7 +473,7 @@ pub(super) async fn run<R: AsyncRuntime>(
                 for forwarded in &forwarded {
                     encoded.extend_from_slice(&forwarded.commands);
                 }
-                core.proposals.begin_flight();
+                core.proposals.acquire_inflight();
                 if count == 0 {
                     core.proposals.entry_proposed(0);
                 }
@@ -491,7 +491,7 @@ pub(super) async fn run<R: AsyncRuntime>(
                 }
             }
             Route::Forward(leader) if count > 0 => {
-                core.proposals.begin_flight();
+                core.proposals.acquire_inflight();
                 let commands = batch.encode_to_vec().into();
                 forwarder.send::<R>(leader, first, commands, count as u64);
             }
@@ -514,19 +514,19 @@ pub(crate) struct Responder<T> {
 }
 
 impl<T> Responder<T> {
-    fn end_flight(&mut self, outcome: Outcome) {
+    fn release_inflight(&mut self, outcome: Outcome) {
         for reply in self.forwarded.drain(..) {
             reply.send(outcome);
         }
         if std::mem::take(&mut self.in_flight) {
-            self.core.proposals.end_flight();
+            self.core.proposals.release_inflight();
         }
     }
 }
 
 impl<T> Drop for Responder<T> {
     fn drop(&mut self) {
-        self.end_flight(Outcome::Unknown);
+        self.release_inflight(Outcome::Unknown);
         if self.first.is_none() {
             self.core.proposals.entry_completed(0);
         }
@@ -540,12 +540,12 @@ impl<R: AsyncRuntime, T: OptionalSend + 'static> openraft::raft::responder::Resp
         if let Some(first) = self.first {
             self.core.committed(first);
         }
-        self.end_flight(Outcome::Committed);
+        self.release_inflight(Outcome::Committed);
     }
 
     fn on_complete(mut self, result: T) {
         let error = (self.error)(&result);
-        self.end_flight(match &error {
+        self.release_inflight(match &error {
             None => Outcome::Committed,
             Some(NodeError::NoLeader) => Outcome::NoLeader,
             Some(_) => Outcome::Unknown,

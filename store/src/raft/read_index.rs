@@ -151,7 +151,7 @@ async fn confirm<R: AsyncRuntime>(
         });
         let _ = R::timeout(MAX_RETRY_DELAY, leader_changed).await;
     };
-    let index = if mutant::is_on("read-before-apply") {
+    let index = if mutant::is_enabled("read-before-apply") {
         0
     } else {
         index
@@ -178,7 +178,7 @@ async fn read_index<R: AsyncRuntime>(
 ) -> Result<u64, NodeError> {
     let leader = core.leader().ok_or(NodeError::NoLeader)?;
     let is_leader = leader == core.member_id;
-    if mutant::is_on(if is_leader {
+    if mutant::is_enabled(if is_leader {
         "read-unconfirmed"
     } else {
         "read-locally"

@@ -23,15 +23,18 @@ use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use prost::Message as _;
 use tempfile::TempDir;
 
+use super::Core;
+use super::StateMachineAdapter;
+use super::Types;
 use super::apply::{ApplyHandle, ApplyWorker};
 use super::core::CoreParts;
 use super::flush::{FlushHandle, FlushWorker};
 use super::log_storage::LogStorage;
-use super::reconcile::Reconciliation;
 use super::start::LogWork;
+use super::startup_check;
+use super::startup_check::Reconciliation;
 use super::state_machine::{SnapshotHandle, received};
 use super::types::{raft_entry, raft_id};
-use super::{Core, StateMachineAdapter, Types, reconcile};
 use crate::metrics::Metrics;
 use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::storage::databases::Databases;
@@ -77,7 +80,7 @@ impl Member {
         };
         let (databases, engine) = Databases::open(db_dirs, &current, 0, Box::new(open)).unwrap();
         let machine = StateMachine::open(engine, Options::default()).unwrap();
-        let reconciliation = reconcile::check(&machine, &wal).unwrap();
+        let reconciliation = startup_check::check(&machine, &wal).unwrap();
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let (hub, hub_worker, catch_up) = Hub::new(
             machine.reader(),

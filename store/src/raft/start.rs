@@ -13,19 +13,26 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, SnapshotPolicy};
 use parking_lot::Mutex;
 
+use super::Core;
+use super::RaftOf;
 use super::apply::ApplyWorker;
 use super::core::CoreParts;
 use super::corruption_check::CorruptionChecker;
 use super::driver::{Driver, follow_metrics, run_maintenance};
 use super::error::StartError;
 use super::flush::FlushWorker;
+use super::handshake;
 use super::inbound::LocalPeer;
+use super::lease;
 use super::log_storage::LogStorage;
+use super::membership;
 use super::network::NetworkFactory;
 use super::node::{Node, RequestContext};
+use super::proposer;
+use super::read_index;
 use super::snapshot_receiver::PartialSnapshot;
+use super::startup_check;
 use super::state_machine::StateMachineAdapter;
-use super::{Core, RaftOf, handshake, lease, membership, proposer, read_index, reconcile};
 use crate::metrics::Metrics;
 use crate::runtime::{BackgroundWorker, Clock, WorkerExecutor};
 use crate::storage::compactor::Retention;
@@ -150,7 +157,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     cancelled: &AtomicBool,
     cleanup: &mut Cleanup,
 ) -> Result<Node, StartError> {
-    let reconciliation = reconcile::check(&options.machine, &options.wal)?;
+    let reconciliation = startup_check::check(&options.machine, &options.wal)?;
     let voted = options.wal.vote().map_or(0, |vote| vote.term);
     if voted > LogId::MAX_VALUE {
         return Err(StartError::InvalidTerm(voted));
@@ -384,9 +391,9 @@ fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft:
         purge_batch_size: 1,
         enable_pre_vote: Some(true),
         // A leader restored in its old term could reuse log IDs that followers already have.
-        enable_leader_restore: Some(mutant::is_on("leader-restored")),
+        enable_leader_restore: Some(mutant::is_enabled("leader-restored")),
         // Without this, an old leader in a bridge partition blocks elections forever.
-        quorum_loss_probe_interval: (!mutant::is_on("quorum-loss-unnoticed"))
+        quorum_loss_probe_interval: (!mutant::is_enabled("quorum-loss-unnoticed"))
             .then_some(election * 2),
         ..openraft::Config::default()
     }

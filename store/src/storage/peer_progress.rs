@@ -41,7 +41,7 @@ const MAX_BOOT_IDS: usize = 16;
 /// The recorded progress of one peer. The field names are part of the file format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProgressRecord {
-    starts: BTreeSet<u64>,
+    boot_ids: BTreeSet<u64>,
     /// The highest term in which it voted.
     term: u64,
     /// The latest entry that it acknowledged: the leader's term, the entry's term, and its index.
@@ -54,10 +54,10 @@ struct ProgressRecord {
 
 impl ProgressRecord {
     fn add(&mut self, report: &PeerProgress) {
-        self.starts
+        self.boot_ids
             .extend(report.boot_ids.iter().filter(|&&boot_id| boot_id != 0));
-        while self.starts.len() > MAX_BOOT_IDS {
-            self.starts.pop_first();
+        while self.boot_ids.len() > MAX_BOOT_IDS {
+            self.boot_ids.pop_first();
         }
         self.term = self.term.max(report.term);
         self.level = self.level.max((report.boot_count, report.feature_level));
@@ -71,7 +71,7 @@ impl ProgressRecord {
         let (leader_term, term, index) = self.acknowledged;
         PeerProgress {
             member_id: member,
-            boot_ids: self.starts.iter().copied().collect(),
+            boot_ids: self.boot_ids.iter().copied().collect(),
             term: self.term,
             leader_term,
             last_log_id: (index > 0).then_some(LogId { term, index }),
@@ -183,7 +183,7 @@ impl PeerProgressStore {
             if !reported.boot_ids.is_empty() {
                 // The peer has confirmed these boot IDs, so its current one supersedes them.
                 progress
-                    .starts
+                    .boot_ids
                     .retain(|boot_id| !expected.boot_ids.contains(boot_id));
             }
             let newest = PeerProgress {

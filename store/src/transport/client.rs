@@ -131,7 +131,7 @@ impl Shared {
 /// The gRPC transport. It must be used on a single tokio runtime.
 pub(crate) struct GrpcTransport {
     shared: Arc<Shared>,
-    controls: Mutex<BTreeMap<u64, Arc<Link>>>,
+    controls: Mutex<BTreeMap<u64, Arc<PeerConnection>>>,
 }
 
 impl GrpcTransport {
@@ -156,9 +156,9 @@ impl GrpcTransport {
         }
     }
 
-    fn new_link(&self, to: u64, purpose: &'static str) -> Arc<Link> {
+    fn new_connection(&self, to: u64, purpose: &'static str) -> Arc<PeerConnection> {
         let (peer, metrics) = (format!("{to:x}"), &self.shared.metrics);
-        Arc::new(Link {
+        Arc::new(PeerConnection {
             shared: self.shared.clone(),
             to,
             purpose,
@@ -170,15 +170,15 @@ impl GrpcTransport {
 }
 
 impl Transport for GrpcTransport {
-    fn link(&self, to: u64, purpose: &'static str) -> Arc<dyn Peer> {
-        self.new_link(to, purpose)
+    fn peer_client(&self, to: u64, purpose: &'static str) -> Arc<dyn Peer> {
+        self.new_connection(to, purpose)
     }
 
     fn control(&self, to: u64) -> Arc<dyn Peer> {
         let mut controls = self.controls.lock();
         let link = controls
             .entry(to)
-            .or_insert_with(|| self.new_link(to, "control"));
+            .or_insert_with(|| self.new_connection(to, "control"));
         link.clone()
     }
 
@@ -194,7 +194,7 @@ impl Transport for GrpcTransport {
 }
 
 /// A link to one member. It connects on first use.
-struct Link {
+struct PeerConnection {
     shared: Arc<Shared>,
     to: u64,
     purpose: &'static str,
@@ -218,7 +218,7 @@ impl<T> Stream for OutgoingStream<T> {
     }
 }
 
-impl Link {
+impl PeerConnection {
     /// Returns a client once the connection is established.
     fn client(&self) -> impl Future<Output = Result<Client, PeerError>> + Send + use<> {
         let to = self.to;
@@ -299,7 +299,7 @@ impl Link {
     }
 }
 
-impl Peer for Link {
+impl Peer for PeerConnection {
     fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
         let round_trips = self.round_trips.clone();
         self.call(request, |mut client, request| async move {

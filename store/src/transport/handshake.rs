@@ -60,7 +60,7 @@ pub(crate) fn unsupported_feature_level(cluster: u32, newest: u32) -> Option<Str
 /// Performs the caller's side of handshakes.
 pub struct Handshaker {
     member_id: u64,
-    starts: BootIds,
+    boot_ids: BootIds,
     peer_progress: Arc<PeerProgressStore>,
     /// Weak, because `Inbound` holds this handshaker.
     inbound: Weak<Inbound>,
@@ -89,13 +89,13 @@ impl Handshaker {
     /// Creates a handshaker. The caller must keep `inbound` alive. It provides the local state once Raft is running.
     pub fn new(
         member_id: u64,
-        starts: BootIds,
+        boot_ids: BootIds,
         peer_progress: Arc<PeerProgressStore>,
         inbound: &Arc<Inbound>,
     ) -> Self {
         Self {
             member_id,
-            starts,
+            boot_ids,
             peer_progress,
             inbound: Arc::downgrade(inbound),
         }
@@ -103,7 +103,7 @@ impl Handshaker {
 
     /// The boot ID of this run.
     pub fn boot_id(&self) -> u64 {
-        self.starts.current
+        self.boot_ids.current
     }
 
     /// The progress recorded for the peers.
@@ -119,7 +119,7 @@ impl Handshaker {
     ) -> Option<String> {
         let (term, last) = local_member.log_position();
         let local = LocalProgress {
-            boot_ids: &self.starts.all,
+            boot_ids: &self.boot_ids.all,
             term,
             last,
         };
@@ -166,7 +166,7 @@ impl Handshaker {
             .iter()
             .find(|progress| progress.member_id == self.member_id);
         if recorded
-            .is_some_and(|expected_progress| self.starts.is_from_other_restore(expected_progress))
+            .is_some_and(|expected_progress| self.boot_ids.is_from_other_restore(expected_progress))
         {
             // This data directory is intact, so it is not quarantined. The member waits for peers from the same
             // restore.

@@ -116,7 +116,7 @@ pub trait Peer: Send + Sync + 'static {
 /// Creates links to the other members.
 pub trait Transport: Send + Sync + 'static {
     /// Creates a dedicated link, so that its requests do not delay those on other links.
-    fn link(&self, to: u64, purpose: &'static str) -> Arc<dyn Peer>;
+    fn peer_client(&self, to: u64, purpose: &'static str) -> Arc<dyn Peer>;
 
     /// Returns the shared link for short RPCs.
     fn control(&self, to: u64) -> Arc<dyn Peer>;
@@ -134,7 +134,7 @@ pub struct SingleNodeTransport;
 struct UnreachablePeer(u64);
 
 impl Transport for SingleNodeTransport {
-    fn link(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
+    fn peer_client(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
         Arc::new(UnreachablePeer(to))
     }
 

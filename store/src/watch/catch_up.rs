@@ -12,8 +12,8 @@ use holdfast_state::{ChangeSet, StoreError};
 use super::frame::{self, Batch, Response};
 use super::hub::{Command, Shared};
 use super::index::Index;
-use super::interest::Interest;
 use super::ring;
+use super::watch_spec::WatchSpec;
 use crate::runtime::{BackgroundWorker, Queue};
 
 /// The maximum number of revisions that one scan delivers, so that synced watchers are not delayed for long.
@@ -26,22 +26,22 @@ const TARGET_SCAN_BYTES: usize = 4 * 1024 * 1024;
 const MAX_RESPONSE_BYTES_PER_SCAN: usize = 8 * 1024 * 1024;
 const MAX_READ_LIMIT: usize = 1000;
 
-/// Watchers that catch up together, grouped by interest.
+/// Watchers that catch up together, grouped by spec.
 #[derive(Default)]
 pub(super) struct Scan {
     index: Index,
     groups: Vec<ScanGroup>,
-    by_interest: HashMap<Arc<Interest>, usize>,
+    by_spec: HashMap<Arc<WatchSpec>, usize>,
 }
 
 struct ScanGroup {
-    interest: Arc<Interest>,
+    spec: Arc<WatchSpec>,
     /// Watchers by their cursor.
     cursors: BTreeMap<i64, Vec<u64>>,
     hits: Vec<usize>,
 }
 
-/// The responses for watchers with the same interest and cursor.
+/// The responses for watchers with the same spec and cursor.
 pub(super) struct Delivery {
     pub(super) after: i64,
     pub(super) watchers: Vec<u64>,
@@ -49,12 +49,12 @@ pub(super) struct Delivery {
 }
 
 impl Scan {
-    pub(super) fn add(&mut self, interest: &Arc<Interest>, cursor: i64, watcher: u64) {
-        let index = *self.by_interest.entry(interest.clone()).or_insert_with(|| {
+    pub(super) fn add(&mut self, spec: &Arc<WatchSpec>, cursor: i64, watcher: u64) {
+        let index = *self.by_spec.entry(spec.clone()).or_insert_with(|| {
             let index = self.groups.len();
-            self.index.insert(&interest.range, index);
+            self.index.insert(&spec.range, index);
             self.groups.push(ScanGroup {
-                interest: interest.clone(),
+                spec: spec.clone(),
                 cursors: BTreeMap::new(),
                 hits: Vec::new(),
             });
@@ -69,7 +69,7 @@ impl Scan {
 
     /// Returns whether delivering these changes requires reading from the store.
     pub(super) fn must_read(&self, sets: &[Arc<ChangeSet>]) -> bool {
-        let wants_previous = |group: &ScanGroup| group.interest.prev_kv;
+        let wants_previous = |group: &ScanGroup| group.spec.prev_kv;
         if !self.groups.iter().any(wants_previous) {
             return false;
         }
@@ -111,7 +111,7 @@ impl Scan {
                 let events = batch.after_revision(&group.hits, after);
                 let responses = batch.responses(
                     events,
-                    &group.interest,
+                    &group.spec,
                     shared.options.message_bytes,
                     &shared.reader,
                 )?;

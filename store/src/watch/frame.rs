@@ -11,7 +11,7 @@ use prost::encoding::{encode_varint, encoded_len_varint};
 use smallvec::{SmallVec, smallvec};
 
 use super::budget::{Budget, Reservation};
-use super::interest::Interest;
+use super::watch_spec::WatchSpec;
 
 /// A response ends at the first revision boundary after this many bytes.
 const TARGET_RESPONSE_BYTES: usize = 64 * 1024;
@@ -119,7 +119,7 @@ impl Payload {
     }
 }
 
-/// One response, shared by the watchers of one interest.
+/// One response, shared by the watchers of one spec.
 pub(super) struct Response {
     /// The revision of the last event.
     pub(super) revision: i64,
@@ -177,24 +177,24 @@ impl<'a> Batch<'a> {
 
     /// Returns the indexes of the events after `revision`. `indexes` must be sorted.
     pub(super) fn after_revision<'n>(&self, indexes: &'n [usize], revision: i64) -> &'n [usize] {
-        let revision = revision + i64::from(mutant::is_on("revision-skipped"));
+        let revision = revision + i64::from(mutant::is_enabled("revision-skipped"));
         &indexes[indexes.partition_point(|index| self.events[*index].revision <= revision)..]
     }
 
-    /// Returns whether delivering these events to `interest` requires reading from the store.
-    pub(super) fn must_read(&self, indexes: &[usize], interest: &Interest) -> bool {
+    /// Returns whether delivering these events to `spec` requires reading from the store.
+    pub(super) fn must_read(&self, indexes: &[usize], spec: &WatchSpec) -> bool {
         let must = |index: &usize| {
             let event = &self.events[*index];
             event.prev_kv.is_none() && needs_prev_kv_read(event.change, event.revision)
         };
-        interest.prev_kv && indexes.iter().any(must)
+        spec.prev_kv && indexes.iter().any(must)
     }
 
-    /// Builds the responses for these events, applying the filters of `interest`.
+    /// Builds the responses for these events, applying the filters of `spec`.
     pub(super) fn responses(
         &mut self,
         indexes: &[usize],
-        interest: &Interest,
+        spec: &WatchSpec,
         message_bytes: usize,
         reader: &Reader,
     ) -> Result<Vec<Response>, StoreError> {
@@ -205,11 +205,11 @@ impl<'a> Batch<'a> {
         let mut last = 0;
         let budget = self.budget.clone();
         let mut close = |pending: &mut PendingResponse, revision| {
-            let fragments = if interest.is_local {
+            let fragments = if spec.is_local {
                 let records = std::mem::take(&mut pending.records);
                 smallvec![Arc::new(Payload::from_records(records, &budget))]
             } else {
-                fragments(&pending.events, interest.fragment, message_bytes, &budget)
+                fragments(&pending.events, spec.fragment, message_bytes, &budget)
             };
             responses.push(Response {
                 revision,
@@ -222,9 +222,9 @@ impl<'a> Batch<'a> {
                 revision, change, ..
             } = self.events[*index];
             let is_filtered = if change.is_delete {
-                interest.no_delete
+                spec.no_delete
             } else {
-                interest.no_put
+                spec.no_put
             };
             if is_filtered {
                 continue;
@@ -239,8 +239,8 @@ impl<'a> Batch<'a> {
                 revisions += 1;
                 last = revision;
             }
-            if interest.is_local {
-                let previous = match interest.prev_kv {
+            if spec.is_local {
+                let previous = match spec.prev_kv {
                     true => previous(change, revision, reader)?,
                     false => None,
                 };
@@ -252,7 +252,7 @@ impl<'a> Batch<'a> {
                 bytes += event.len();
                 pending.records.push(event);
             } else {
-                let event = self.encode(*index, interest.prev_kv, reader)?;
+                let event = self.encode(*index, spec.prev_kv, reader)?;
                 bytes += event.len();
                 pending.events.push(event);
             }

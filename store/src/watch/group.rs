@@ -1,4 +1,4 @@
-//! Synced watchers, grouped by interest, so that a thousand watchers of one prefix are matched once.
+//! Synced watchers, grouped by spec, so that a thousand watchers of one prefix are matched once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use slab::Slab;
 
 use super::frame::Batch;
 use super::index::Index;
-use super::interest::Interest;
+use super::watch_spec::WatchSpec;
 
-/// All synced watchers with one interest.
+/// All synced watchers with one spec.
 pub(super) struct Group {
-    pub(super) interest: Arc<Interest>,
+    pub(super) spec: Arc<WatchSpec>,
     /// Sorted by stream.
     pub(super) members: Vec<Member>,
     /// The events of the current batch that are in the range.
@@ -30,7 +30,7 @@ pub(super) struct Member {
 #[derive(Default)]
 pub(super) struct Groups {
     groups: Slab<Group>,
-    by_interest: HashMap<Arc<Interest>, usize>,
+    by_spec: HashMap<Arc<WatchSpec>, usize>,
     index: Index,
 }
 
@@ -43,30 +43,28 @@ impl Groups {
         &mut self.groups[id]
     }
 
-    /// Adds a watcher. Returns the group's copy of the interest, so that its members keep only that one.
+    /// Adds a watcher. Returns the group's copy of the spec, so that its members keep only that one.
     pub(super) fn join(
         &mut self,
-        interest: &Arc<Interest>,
+        spec: &Arc<WatchSpec>,
         stream: usize,
         watch_id: i64,
-    ) -> Arc<Interest> {
-        let id = match self.by_interest.get(interest) {
+    ) -> Arc<WatchSpec> {
+        let id = match self.by_spec.get(spec) {
             Some(id) => *id,
             None => {
                 let group = Group {
-                    interest: interest.clone(),
+                    spec: spec.clone(),
                     members: Vec::new(),
                     hits: Vec::new(),
                 };
                 let id = self.groups.insert(group);
-                self.by_interest.insert(interest.clone(), id);
-                self.index.insert(&interest.range, id);
+                self.by_spec.insert(spec.clone(), id);
+                self.index.insert(&spec.range, id);
                 id
             }
         };
-        let Group {
-            interest, members, ..
-        } = &mut self.groups[id];
+        let Group { spec, members, .. } = &mut self.groups[id];
         match members.binary_search_by_key(&stream, |member| member.stream) {
             Ok(position) => Arc::make_mut(&mut members[position].watch_ids).push(watch_id),
             Err(position) => {
@@ -81,28 +79,26 @@ impl Groups {
                 );
             }
         }
-        interest.clone()
+        spec.clone()
     }
 
     /// Removes a watcher.
-    pub(super) fn leave(&mut self, interest: &Interest, stream: usize, watch_id: i64) {
-        self.change_member(interest, stream, |watch_ids| {
+    pub(super) fn leave(&mut self, spec: &WatchSpec, stream: usize, watch_id: i64) {
+        self.change_member(spec, stream, |watch_ids| {
             Arc::make_mut(watch_ids).retain(|known| *known != watch_id);
         });
     }
 
     /// Removes all watchers of a stream from a group, and returns their IDs.
-    pub(super) fn leave_all(&mut self, interest: &Interest, stream: usize) -> Arc<Vec<i64>> {
+    pub(super) fn leave_all(&mut self, spec: &WatchSpec, stream: usize) -> Arc<Vec<i64>> {
         let mut all = Arc::default();
-        self.change_member(interest, stream, |watch_ids| {
-            all = std::mem::take(watch_ids)
-        });
+        self.change_member(spec, stream, |watch_ids| all = std::mem::take(watch_ids));
         all
     }
 
-    /// Returns the watchers of an interest on a stream.
-    pub(super) fn member(&mut self, interest: &Interest, stream: usize) -> Option<&mut Member> {
-        let members = &mut self.groups[*self.by_interest.get(interest)?].members;
+    /// Returns the watchers of a spec on a stream.
+    pub(super) fn member(&mut self, spec: &WatchSpec, stream: usize) -> Option<&mut Member> {
+        let members = &mut self.groups[*self.by_spec.get(spec)?].members;
         let position = members
             .binary_search_by_key(&stream, |member| member.stream)
             .ok()?;
@@ -138,11 +134,11 @@ impl Groups {
 
     fn change_member(
         &mut self,
-        interest: &Interest,
+        spec: &WatchSpec,
         stream: usize,
         change: impl FnOnce(&mut Arc<Vec<i64>>),
     ) {
-        let Some(&id) = self.by_interest.get(interest) else {
+        let Some(&id) = self.by_spec.get(spec) else {
             return;
         };
         let members = &mut self.groups[id].members;
@@ -156,8 +152,8 @@ impl Groups {
         members.remove(position);
         if members.is_empty() {
             self.groups.remove(id);
-            self.by_interest.remove(interest);
-            self.index.remove(&interest.range, id);
+            self.by_spec.remove(spec);
+            self.index.remove(&spec.range, id);
         }
     }
 }

@@ -13,9 +13,10 @@ use parking_lot::{Condvar, Mutex};
 use super::budget::Budget;
 use super::catch_up::{CatchUpWorker, ScanResult};
 use super::core::Core;
-use super::interest::{Interest, KeyRange};
 use super::outbox::{End, Item, Notice, NoticeKind, Outbox, TakeResult};
 use super::ring;
+use super::watch_spec::KeyRange;
+use super::watch_spec::WatchSpec;
 use crate::auth::Caller;
 use crate::auth::registry_guard::WatchRule;
 use crate::runtime::{BackgroundWorker, Clock, Queue};
@@ -144,8 +145,8 @@ impl Create {
         }
     }
 
-    pub(super) fn interest(&self) -> Option<Interest> {
-        Some(Interest {
+    pub(super) fn spec(&self) -> Option<WatchSpec> {
+        Some(WatchSpec {
             range: self.range.clone()?,
             no_put: self.no_put,
             no_delete: self.no_delete,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use super::interest::KeyRange;
+use super::watch_spec::KeyRange;
 
 type Ids = SmallVec<[usize; 2]>;
 

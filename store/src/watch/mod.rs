@@ -18,15 +18,16 @@ mod frame;
 mod group;
 mod hub;
 mod index;
-mod interest;
 mod local;
 mod outbox;
 mod ring;
+mod watch_spec;
 mod watcher;
 
 pub use catch_up::CatchUpWorker;
 pub use frame::SHARED_BYTES;
 pub use hub::{Create, Hub, HubWorker, Identity, Options, Request, Stream};
-pub use interest::{KeyRange, end_of_prefix};
 pub use local::{LocalWatcher, WatchUpdate};
 pub use outbox::{End, Events, Item, Notice, NoticeKind, TakeResult, WatchRejection};
+pub use watch_spec::KeyRange;
+pub use watch_spec::end_of_prefix;

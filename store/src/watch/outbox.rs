@@ -25,7 +25,7 @@ pub enum Item {
     Notice(Notice),
 }
 
-/// Events for the watchers of one interest on one stream.
+/// Events for the watchers of one spec on one stream.
 #[derive(Debug)]
 pub struct Events {
     /// The receiving watchers.

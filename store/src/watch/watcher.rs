@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::interest::Interest;
 use super::outbox::{Item, Outbox};
+use super::watch_spec::WatchSpec;
 use crate::auth::Caller;
 use crate::auth::registry_guard::WatchRule;
 
@@ -15,7 +15,7 @@ pub(super) struct Watcher {
     pub(super) stream: usize,
     /// Its ID on the stream.
     pub(super) watch_id: i64,
-    pub(super) interest: Arc<Interest>,
+    pub(super) spec: Arc<WatchSpec>,
     pub(super) caller: Caller,
     /// See [`super::Create::rule`].
     pub(super) rule: WatchRule,
@@ -28,11 +28,11 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// Returns an upper bound on its memory use, including index entries. Watchers with equal interests share part of
+    /// Returns an upper bound on its memory use, including index entries. Watchers with equal specs share part of
     /// it.
     pub(super) fn bytes(&self) -> usize {
         const LISTS: usize = 512;
-        LISTS + self.interest.range.bytes()
+        LISTS + self.spec.range.bytes()
     }
 }
 

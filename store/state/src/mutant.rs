@@ -5,7 +5,7 @@
 /// Returns whether a mutant is enabled; always false in this build.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
-pub const fn is_on(_name: &str) -> bool {
+pub const fn is_enabled(_name: &str) -> bool {
     false
 }
 
@@ -15,7 +15,7 @@ pub const fn is_on(_name: &str) -> bool {
     clippy::disallowed_methods,
     reason = "only in builds for mutation tests"
 )]
-pub fn is_on(name: &str) -> bool {
+pub fn is_enabled(name: &str) -> bool {
     static CHOSEN: std::sync::LazyLock<String> =
         std::sync::LazyLock::new(|| std::env::var("HOLDFAST_MUTANT").unwrap_or_default());
     *CHOSEN == name

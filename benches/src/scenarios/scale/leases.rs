@@ -12,7 +12,9 @@ use rand::rngs::SmallRng;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::parts::{fill, has_revision, puts};
+use super::phases::fill;
+use super::phases::has_revision;
+use super::phases::puts;
 use super::{Settings, ensure_keys};
 use crate::latency::{Histogram, Latency};
 use crate::load::drive::{self, ConnectionSpec, RunControl, Schedule, WorkerId};

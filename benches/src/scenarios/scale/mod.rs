@@ -1,7 +1,7 @@
 //! Scale and soak tests: large data sets, large responses, churn and long write loads, each on a fresh server.
 
 mod leases;
-mod parts;
+mod phases;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -134,14 +134,14 @@ pub(crate) fn main(args: &Args) -> Result<()> {
         }
         note!("holdfast-bench: {part} on {}", kind.name());
         let outcome = spec.run(&dir, &arguments, |server: &mut Server| match selected {
-            Part::Count => parts::count(&settings, server),
-            Part::Hash => parts::hash(&settings, server),
-            Part::Stream => parts::stream(&settings, server),
-            Part::Compaction => parts::compaction(&settings, server),
+            Part::Count => phases::count(&settings, server),
+            Part::Hash => phases::hash(&settings, server),
+            Part::Stream => phases::stream(&settings, server),
+            Part::Compaction => phases::compaction(&settings, server),
             Part::Leases => leases::leases(&settings, server),
-            Part::Churn => parts::churn(&settings, server, &dir),
-            Part::Big => parts::big(&settings, server, &dir),
-            Part::Steady => parts::steady(&settings, server, &dir),
+            Part::Churn => phases::churn(&settings, server, &dir),
+            Part::Big => phases::big(&settings, server, &dir),
+            Part::Steady => phases::steady(&settings, server, &dir),
         });
         let outcome = outcome.with_context(|| format!("part {part}"))?;
         console::print(format_args!("{:#}", json!({ &part: outcome })))?;

@@ -1,4 +1,4 @@
-//! Power cuts: the file system is shut down abruptly, and unsynced data is lost.
+//! Power losses: the file system is shut down abruptly, and unsynced data is lost.
 //!
 //! Each cut has a canary, a file that is written but not synced just before. If the canary survives, the cut was only a
 //! process kill and does not count, unless the fault is meant to flush everything first.

@@ -12,7 +12,7 @@
 //!
 //! A call runs in the group of the called member, so it is killed and paused with that member.
 
-mod promises;
+mod acknowledged;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -39,11 +39,15 @@ use parking_lot::Mutex;
 use rand::RngExt;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-pub use self::promises::{Acknowledged, Promise};
-use self::promises::{Promises, RecordingPeer};
 use super::executor::Shared;
 use super::runtime::joined;
-use super::{Group, SimInstant, SimRng, SimWatch, SimWatchReceiver, SimWatchSender, Simulation};
+use super::{
+    SimInstant, SimRng, SimWatch, SimWatchReceiver, SimWatchSender, Simulation, TaskGroup,
+};
+pub use acknowledged::Acknowledged;
+pub use acknowledged::AcknowledgedState;
+use acknowledged::AcknowledgedStates;
+use acknowledged::RecordingPeer;
 
 /// The quality of a directed link.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,7 +72,7 @@ impl Default for LinkQuality {
 
 /// A member as the network sees it.
 struct Host {
-    group: Group,
+    group: TaskGroup,
     inbound: Arc<Inbound>,
     state: HostState,
 }
@@ -114,7 +118,7 @@ pub struct Network {
     state: Arc<Mutex<State>>,
     changes: SimWatchSender<u64>,
     keep_alive: Duration,
-    promises: Promises,
+    acknowledged_states: AcknowledgedStates,
     snapshots: Arc<AtomicU64>,
 }
 
@@ -141,15 +145,15 @@ impl Network {
             })),
             changes: SimWatch::channel(0).0,
             keep_alive,
-            promises: Promises::default(),
+            acknowledged_states: AcknowledgedStates::default(),
             snapshots: Arc::default(),
         }
     }
 
     /// Returns what a member has acknowledged to others as durable.
     #[must_use]
-    pub fn promise(&self, member: u64) -> Promise {
-        self.promises.get(member)
+    pub fn acknowledged_state(&self, member: u64) -> AcknowledgedState {
+        self.acknowledged_states.get(member)
     }
 
     /// Returns the number of snapshots that members have installed.
@@ -180,7 +184,7 @@ impl Network {
     }
 
     /// Registers a started member, which serves requests from `inbound` in its group.
-    pub fn up(&self, member: u64, group: Group, inbound: Arc<Inbound>) {
+    pub fn up(&self, member: u64, group: TaskGroup, inbound: Arc<Inbound>) {
         let state = HostState::Up;
         self.change(|network| {
             let host = Host {
@@ -296,7 +300,7 @@ struct Connection {
     network: Network,
     from: u64,
     to: u64,
-    incarnation: Group,
+    incarnation: TaskGroup,
 }
 
 impl Connection {
@@ -326,7 +330,7 @@ impl Connection {
         Some(Arc::new(RecordingPeer {
             member,
             local,
-            promises: self.network.promises.clone(),
+            acknowledged_states: self.network.acknowledged_states.clone(),
             snapshots: Arc::clone(&self.network.snapshots),
         }))
     }
@@ -435,7 +439,7 @@ impl Connection {
 }
 
 /// Spawns a task in the called member.
-fn spawn_in_callee(group: Group, future: impl Future<Output = ()> + Send + 'static) {
+fn spawn_in_callee(group: TaskGroup, future: impl Future<Output = ()> + Send + 'static) {
     let shared = Shared::current();
     let (handle, task) = joined(future, Arc::downgrade(&shared));
     drop(handle);
@@ -456,11 +460,11 @@ struct SimTransport {
 struct Handshakes {
     handshaker: Arc<Handshaker>,
     /// The incarnation of each peer at its last handshake.
-    incarnations: Mutex<BTreeMap<u64, Group>>,
+    incarnations: Mutex<BTreeMap<u64, TaskGroup>>,
 }
 
 impl Transport for SimTransport {
-    fn link(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
+    fn peer_client(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
         Arc::new(Link {
             network: self.network.clone(),
             from: self.from,
@@ -470,7 +474,7 @@ impl Transport for SimTransport {
     }
 
     fn control(&self, to: u64) -> Arc<dyn Peer> {
-        self.link(to, "control")
+        self.peer_client(to, "control")
     }
 }
 

@@ -1,6 +1,6 @@
 //! Admission control: the plugins that mutate or reject a write, and the permission checks that depend on the object.
 //!
-//! Plugins read from the local snapshot. Where a stale read would matter, they add a compare to the transaction.
+//! Plugins read from the local replica. Where a stale read would matter, they add a compare to the transaction.
 
 pub(crate) mod escalation;
 pub(crate) mod plugin;
@@ -15,7 +15,7 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 use self::plugin::certificates::CERTIFICATES;
 use crate::authentication::preconditions::AuthPreconditions;
 use crate::authorization::Authorizer;
-use crate::discovery::CatalogCache;
+use crate::discovery::ResourceSetCache;
 use crate::meta;
 use crate::options::{AdmissionPlugin, AuthOptions};
 use crate::request::Request;
@@ -36,7 +36,7 @@ struct WriteCheck<'a> {
 pub(crate) struct Admission {
     storage: StorageClient,
     authorizer: Arc<Authorizer>,
-    catalogs: Arc<CatalogCache>,
+    resource_sets: Arc<ResourceSetCache>,
     auth_options: Arc<AuthOptions>,
 }
 
@@ -44,13 +44,13 @@ impl Admission {
     pub(crate) fn new(
         storage: StorageClient,
         authorizer: Arc<Authorizer>,
-        catalogs: Arc<CatalogCache>,
+        resource_sets: Arc<ResourceSetCache>,
         auth_options: Arc<AuthOptions>,
     ) -> Self {
         Self {
             storage,
             authorizer,
-            catalogs,
+            resource_sets,
             auth_options,
         }
     }
@@ -92,7 +92,7 @@ impl Admission {
         if !resource.namespaced {
             return Ok(());
         }
-        if is_pod(resource) || is_claim(resource) {
+        if is_pod(resource) || is_pvc(resource) {
             plugin::limitranger::validate(self, resource, object)?;
         }
         plugin::resourcequota::admit(self, resource, None, object, txn)
@@ -115,7 +115,7 @@ impl Admission {
         txn: &mut Txn,
     ) -> Result<(), Status> {
         plugin::limitranger::validate_update(self, resource, old, new)?;
-        if is_pod(resource) || is_claim(resource) || meta::has_group_kind(resource, "", "Service") {
+        if is_pod(resource) || is_pvc(resource) || meta::has_group_kind(resource, "", "Service") {
             plugin::resourcequota::admit(self, resource, Some(old), new, txn)?;
         }
         Ok(())
@@ -141,8 +141,8 @@ impl Admission {
             auth,
             ..
         } = request;
-        let creates_by_update = old.is_none() && request.verb != "create";
-        if !creates_by_update
+        let create_on_update = old.is_none() && request.verb != "create";
+        if !create_on_update
             && auth.user.node().is_none()
             && ![rbac::GROUP, CERTIFICATES].contains(&&*resource.group)
         {
@@ -169,16 +169,16 @@ impl Admission {
             old,
             preconditions: AuthPreconditions::default(),
         };
-        Box::pin(check.run(new, creates_by_update)).await?;
+        Box::pin(check.run(new, create_on_update)).await?;
         check.preconditions.add_compares(txn);
         Ok(())
     }
 }
 
 impl WriteCheck<'_> {
-    async fn run(&mut self, new: Option<&Value>, creates_by_update: bool) -> Result<(), Status> {
+    async fn run(&mut self, new: Option<&Value>, create_on_update: bool) -> Result<(), Status> {
         let user = &*self.request.auth.user;
-        if creates_by_update {
+        if create_on_update {
             self.preconditions = self
                 .admission
                 .authorizer
@@ -242,7 +242,7 @@ fn is_pod(resource: &ApiResource) -> bool {
     meta::has_group_kind(resource, "", "Pod")
 }
 
-fn is_claim(resource: &ApiResource) -> bool {
+fn is_pvc(resource: &ApiResource) -> bool {
     meta::has_group_kind(resource, "", "PersistentVolumeClaim")
 }
 

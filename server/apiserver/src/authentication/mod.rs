@@ -321,7 +321,7 @@ impl Authenticator {
         }
     }
 
-    /// Runs a lookup in the local snapshot. If it fails, catches up with the leader and runs it again.
+    /// Runs a lookup in the local replica. If it fails, catches up with the leader and runs it again.
     async fn lookup_with_barrier<T>(
         &self,
         lookup: impl Fn() -> Result<T, String>,

@@ -87,7 +87,7 @@ impl AuthPreconditions {
             .for_each(|expires_at| self.expire_at(expires_at));
     }
 
-    /// Returns whether the preconditions hold in the local snapshot.
+    /// Returns whether the preconditions hold in the local replica.
     pub(crate) fn holds(&self, storage: &StorageClient) -> bool {
         self.check(storage, |entry, (create_revision, mod_revision)| {
             entry

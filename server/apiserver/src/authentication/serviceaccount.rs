@@ -97,7 +97,7 @@ impl Authenticator {
         issuer == LEGACY_ISSUER || self.auth_options.issuers.iter().any(|own| own == issuer)
     }
 
-    /// Returns the keys according to the local snapshot.
+    /// Returns the keys according to the local replica.
     pub(crate) fn service_account_keys(&self) -> Result<Arc<ServiceAccountKeys>, Status> {
         let service_accounts = &self.tokens.service_accounts;
         let cached = service_accounts.keys.lock().clone();

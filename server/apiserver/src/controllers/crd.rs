@@ -22,7 +22,7 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
     };
     let crds = meta::crds();
     let name = &object.metadata.name;
-    let catalog = registry.catalogs.latest(&registry.storage).await?;
+    let resource_set = registry.resource_sets.latest(&registry.storage).await?;
     let is_terminating = object.metadata.deletion_timestamp.is_some();
     if !is_terminating
         || !object
@@ -36,7 +36,7 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         };
         return garbagecollector::update_object(registry, crds, "", name, &update).await;
     }
-    let mut resources = catalog.scheme.all().iter();
+    let mut resources = resource_set.scheme.all().iter();
     let resource = resources.find(|resource| {
         let crd_info = resource.custom.as_ref();
         crd_info.is_some_and(|crd_info| crd_info.crd_name == *name)

@@ -24,7 +24,7 @@ pub(super) fn resource_for(
     kind: &str,
 ) -> Option<Arc<ApiResource>> {
     let (group, version) = PartialObject::group_version(api_version);
-    let scheme = &registry.catalogs.current().scheme;
+    let scheme = &registry.resource_sets.current().scheme;
     let other = || {
         let mut all = scheme.all().iter();
         all.find(|item| item.group == group && item.kind == kind && item.custom.is_some())

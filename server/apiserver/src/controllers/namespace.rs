@@ -180,8 +180,8 @@ async fn delete_content(
         policy: Some("Background".to_owned()),
         ..DeleteOptions::default()
     };
-    // The catalog must include recently created CRDs.
-    registry.catalogs.latest(&registry.storage).await?;
+    // The resource set must include recently created CRDs.
+    registry.resource_sets.latest(&registry.storage).await?;
     let mut is_empty = true;
     let mut remaining = RemainingContent::default();
     for (_, item) in graph.in_namespace(name) {

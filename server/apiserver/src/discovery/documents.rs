@@ -28,10 +28,10 @@ const MAX_CUSTOM_RESOURCES_IN_V2: usize = 500;
 /// Clients may cache a document indefinitely if its URL contains its hash.
 const FAR_FUTURE: &str = "Fri, 31 Dec 2100 00:00:00 GMT";
 
-/// The documents of a catalog. Each is built on first use.
+/// The documents of a resource set. Each is built on first use.
 pub(crate) struct Documents {
     scheme: Arc<Scheme>,
-    /// The OpenAPI v3 documents of the built-in group versions. All catalogs share them.
+    /// The OpenAPI v3 documents of the built-in group versions. All resource sets share them.
     builtin: Arc<OnceLock<HashMap<String, Document>>>,
     core: OnceLock<Document>,
     groups: OnceLock<Document>,

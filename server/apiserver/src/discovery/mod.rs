@@ -1,6 +1,6 @@
-//! The catalog of served resources: the built-in ones, and those that CRDs define.
+//! The set of served resources: the built-in ones, and those that CRDs define.
 //!
-//! A catalog is immutable. When a CRD changes, each member builds a new catalog, which later requests use. Members
+//! A resource set is immutable. When a CRD changes, each member builds a new one, which later requests use. Members
 //! learn of a CRD at different times. A member therefore catches up with the leader before it reports that a resource
 //! does not exist, and a write succeeds only if the CRD that validated the object is still current.
 
@@ -25,7 +25,7 @@ use crate::storage::reflector::{Delta, DeltaItem, Reflector};
 const CRD_PREFIX: &str = "/registry/apiextensions.k8s.io/customresourcedefinitions/";
 
 /// The served resources at one revision.
-pub struct Catalog {
+pub struct ResourceSet {
     pub(crate) scheme: Arc<Scheme>,
     pub(crate) documents: Documents,
     /// Maps storage keys to the served resources.
@@ -34,18 +34,18 @@ pub struct Catalog {
     pub(crate) crds: Vec<Arc<Value>>,
 }
 
-/// Holds the current catalog.
-pub(crate) struct CatalogCache {
+/// Holds the current resource set.
+pub(crate) struct ResourceSetCache {
     /// Lazy, because a node that serves only etcd clients never needs it, and should not load the schemas.
-    current: LazyLock<watch::Sender<Arc<Catalog>>>,
+    current: LazyLock<watch::Sender<Arc<ResourceSet>>>,
     reflector: Reflector,
 }
 
-impl CatalogCache {
+impl ResourceSetCache {
     pub(crate) fn new() -> Self {
         let builtin = || {
             let scheme = Arc::new(Scheme::builtin().clone());
-            watch::Sender::new(Arc::new(Catalog {
+            watch::Sender::new(Arc::new(ResourceSet {
                 keys: ResourceIndex::new(&scheme),
                 documents: Documents::new(scheme.clone()),
                 scheme,
@@ -58,25 +58,25 @@ impl CatalogCache {
         }
     }
 
-    /// Returns this member's catalog, which may be slightly stale.
-    pub(crate) fn current(&self) -> Arc<Catalog> {
+    /// Returns this member's resource set, which may be slightly stale.
+    pub(crate) fn current(&self) -> Arc<ResourceSet> {
         self.current.borrow().clone()
     }
 
-    /// Returns the current catalog, and a revision up to which it includes all CRDs.
-    pub(crate) fn current_with_revision(&self) -> (Arc<Catalog>, i64) {
-        // The catalog is replaced before the revision advances, so the revision must be read first.
+    /// Returns the current resource set, and a revision up to which it includes all CRDs.
+    pub(crate) fn current_with_revision(&self) -> (Arc<ResourceSet>, i64) {
+        // The resource set is replaced before the revision advances, so the revision must be read first.
         let revision = self.reflector.synced_revision();
         (self.current(), revision)
     }
 
-    /// Returns a channel that receives each new catalog.
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<Catalog>> {
+    /// Returns a channel that receives each new resource set.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<ResourceSet>> {
         self.current.subscribe()
     }
 
-    /// Returns a catalog that includes every CRD write that was acknowledged before the call.
-    pub(crate) async fn latest(&self, storage: &StorageClient) -> Result<Arc<Catalog>, Status> {
+    /// Returns a resource set that includes every CRD write that was acknowledged before the call.
+    pub(crate) async fn latest(&self, storage: &StorageClient) -> Result<Arc<ResourceSet>, Status> {
         storage.read_barrier().await?;
         self.reflector
             .wait_for_revision(storage.snapshot().revision)
@@ -84,7 +84,7 @@ impl CatalogCache {
         Ok(self.current())
     }
 
-    /// Keeps the catalog up to date. Never returns.
+    /// Keeps the resource set up to date. Never returns.
     pub(crate) async fn run(&self, storage: &StorageClient) {
         debug_assert_eq!(meta::crds().key("", ""), CRD_PREFIX);
         let mut index = CrdIndex::default();
@@ -107,7 +107,7 @@ impl CatalogCache {
             .values()
             .flat_map(|item| item.resources.iter().cloned());
         let scheme = Arc::new(Scheme::builtin().with_custom_resources(custom_resources));
-        let new = Catalog {
+        let new = ResourceSet {
             keys: ResourceIndex::new(&scheme),
             documents: self.current().documents.with(scheme.clone()),
             scheme,

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use super::Handler;
 use super::filters::RequestContext;
 use crate::authentication::preconditions::AuthContext;
-use crate::discovery::{Catalog, documents};
+use crate::discovery::{ResourceSet, documents};
 use crate::error::{method_not_allowed, path_not_found};
 use crate::flowcontrol::{RequestClass, Seat};
 use crate::registry::apiextensions::customresource::check_crd_current;
@@ -66,17 +66,17 @@ impl Handler {
         let target = match &info.path {
             Path::Resource(target) => target,
             Path::Unknown => return Err(path_not_found()),
-            Path::Extension(_) if !info.is_read() => return Err(path_not_found()),
+            Path::Ui(_) if !info.is_read() => return Err(path_not_found()),
             _ if !info.is_read() => return Err(method_not_allowed()),
             Path::Root if self.is_page(&info) => {
-                return self.serve_extension("", query, &auth.user).await;
+                return self.serve_ui("", query, &auth.user).await;
             }
-            Path::Extension(name) => {
+            Path::Ui(name) => {
                 let _seat = self
                     .flow_control
                     .seat(&auth.user, context.peer.address.ip(), RequestClass::Get, 0)
                     .await?;
-                return self.serve_extension(name, query, &auth.user).await;
+                return self.serve_ui(name, query, &auth.user).await;
             }
             Path::Version => return Ok(documents::version(self.registry.options.holdfast_version)),
             Path::Health(check) => return self.health(check, query).ok_or_else(path_not_found),
@@ -98,19 +98,19 @@ impl Handler {
                     .flow_control
                     .seat(&auth.user, context.peer.address.ip(), RequestClass::Get, 0)
                     .await?;
-                let latest = self.catalogs.latest(&self.storage).await;
+                let latest = self.resource_sets.latest(&self.storage).await;
                 // Without a leader, serve the local state.
-                let catalog = latest.unwrap_or_else(|_| self.catalogs.current());
-                let found = catalog
+                let resource_set = latest.unwrap_or_else(|_| self.resource_sets.current());
+                let found = resource_set
                     .documents
                     .respond(document, query.get("hash"), headers);
                 return found.ok_or_else(path_not_found);
             }
         };
-        let resource = match find_resource(&self.catalogs.current(), target) {
+        let resource = match find_resource(&self.resource_sets.current(), target) {
             Ok(resource) => resource,
             // Its CRD may be new.
-            Err(_) => find_resource(&*self.catalogs.latest(&self.storage).await?, target)?,
+            Err(_) => find_resource(&*self.resource_sets.latest(&self.storage).await?, target)?,
         };
         context.is_served_resource = true;
         // Execute exactly the verb that was authorized.
@@ -227,7 +227,7 @@ impl Handler {
             } else {
                 self.handle_on_dedicated_thread(request.clone()).await
             };
-            // A read has caught up with the leader, but the catalog may not have.
+            // A read has caught up with the leader, but the resource set may not have.
             let result = match result {
                 Ok(response)
                     if request.resource.custom.is_some()
@@ -244,7 +244,7 @@ impl Handler {
                 result => return result,
             };
             let resource = find_resource(
-                &*self.catalogs.latest(&self.storage).await?,
+                &*self.resource_sets.latest(&self.storage).await?,
                 &request.target,
             )?;
             let revision =
@@ -355,8 +355,8 @@ fn is_rejection(error: &Status) -> bool {
 }
 
 /// Returns the resource that a path names.
-fn find_resource(catalog: &Catalog, target: &Target) -> Result<Arc<ApiResource>, Status> {
-    let scheme = &catalog.scheme;
+fn find_resource(resource_set: &ResourceSet, target: &Target) -> Result<Arc<ApiResource>, Status> {
+    let scheme = &resource_set.scheme;
     let found = scheme.find_resource(&target.group, &target.version, &target.plural);
     let resource = found.ok_or_else(path_not_found)?;
     let is_invalid = if resource.namespaced {

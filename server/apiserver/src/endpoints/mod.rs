@@ -1,32 +1,32 @@
 //! The HTTP layer. Every request passes through `filters` and then reaches `handlers`, which serve it or pass it on to
 //! the registry.
 
-pub(crate) mod extension;
 pub(crate) mod filters;
 pub(crate) mod handlers;
 pub(crate) mod health;
 pub(crate) mod openid;
+pub(crate) mod ui;
 
 use std::sync::Arc;
 
 use holdfast_net::offload::Offload;
 
-use self::extension::Extension;
 use crate::audit::Audit;
 use crate::authentication::Authenticator;
 use crate::authorization::Authorizer;
 use crate::controllers::bootstrap::BootstrapState;
-use crate::discovery::CatalogCache;
+use crate::discovery::ResourceSetCache;
 use crate::flowcontrol::FlowControl;
 use crate::metrics::Metrics;
 use crate::options::{AuthOptions, Host};
 use crate::registry::Registry;
 use crate::storage::client::StorageClient;
+use ui::UiHandler;
 
 /// The HTTP handler chain.
 pub(crate) struct Handler {
     pub(crate) storage: StorageClient,
-    pub(crate) catalogs: Arc<CatalogCache>,
+    pub(crate) resource_sets: Arc<ResourceSetCache>,
     pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) registry: Registry,
@@ -38,5 +38,5 @@ pub(crate) struct Handler {
     pub(crate) bootstrap_state: BootstrapState,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) host: Box<dyn Host>,
-    pub(crate) extension: Box<dyn Extension>,
+    pub(crate) ui: Box<dyn UiHandler>,
 }

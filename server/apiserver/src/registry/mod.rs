@@ -40,7 +40,7 @@ use crate::admission::Admission;
 use crate::authentication::Authenticator;
 use crate::authentication::preconditions::AuthContext;
 use crate::authorization::Authorizer;
-use crate::discovery::CatalogCache;
+use crate::discovery::ResourceSetCache;
 use crate::flowcontrol::decode_budget::DecodeBudget;
 use crate::metrics::Metrics;
 use crate::options::{AuthOptions, Options};
@@ -53,7 +53,7 @@ use crate::storage::client::StorageClient;
 /// The REST storage of all resources.
 pub(crate) struct Registry {
     pub(crate) storage: StorageClient,
-    pub(crate) catalogs: Arc<CatalogCache>,
+    pub(crate) resource_sets: Arc<ResourceSetCache>,
     pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) admission: Admission,

@@ -36,7 +36,7 @@ pub(crate) enum Path {
     /// `/openid/v1/jwks`.
     Jwks,
     /// `/holdfast/<name>`: a path of the web UI.
-    Extension(String),
+    Ui(String),
     /// An object, a collection, or a subresource.
     Resource(Target),
     /// Any other path.
@@ -104,7 +104,7 @@ impl Path {
             ["metrics"] => Self::Metrics,
             [".well-known", "openid-configuration"] => Self::OpenId,
             ["openid", "v1", "jwks"] => Self::Jwks,
-            ["holdfast", name] => Self::Extension(to_owned(name)),
+            ["holdfast", name] => Self::Ui(to_owned(name)),
             ["openapi", "v2"] => Self::OpenApi2,
             ["openapi", "v3"] => Self::OpenApi3,
             ["openapi", "v3", rest @ ..] => Self::OpenApi3Document(rest.join("/")),

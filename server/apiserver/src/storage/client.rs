@@ -135,7 +135,7 @@ impl StorageClient {
         }
     }
 
-    /// Returns an object from the local snapshot, which may be stale, or `None` if it does not exist.
+    /// Returns an object from the local replica, which may be stale, or `None` if it does not exist.
     pub(crate) fn get(&self, key: &str) -> Result<Option<StoredObject>, Status> {
         self.get_at(&self.snapshot(), key)
     }

@@ -23,7 +23,7 @@ const MAX_BATCH_OBJECTS: usize = 500;
 const MAX_BATCH_BYTES: usize = 2 * 1024 * 1024;
 
 impl StorageClient {
-    /// Returns an object from the local snapshot in the version of `resource`, or `None` if it does not exist.
+    /// Returns an object from the local replica in the version of `resource`, or `None` if it does not exist.
     pub(crate) async fn get_converted(
         &self,
         resource: &ApiResource,

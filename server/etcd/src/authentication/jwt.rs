@@ -25,7 +25,7 @@ pub struct Signer {
     /// `None` for HMAC, and if only a public key is configured, in which case tokens are issued elsewhere.
     private: Option<PrivateKey>,
     verification_key: VerificationKey,
-    lifetime: Duration,
+    ttl: Duration,
 }
 
 impl Signer {
@@ -38,28 +38,28 @@ impl Signer {
         let name = option("sign-method").unwrap_or_default();
         let Some(method) = JwtAlgorithm::from_name(name) else {
             return Err(format!(
-                "its sign-method is {name:?}, and must be HS256, RS256, PS256, ES256, the same with 384, HS512, \
-                 RS512, PS512 or EdDSA"
+                "invalid sign-method {name:?}: must be HS256, HS384, HS512, RS256, RS384, RS512, PS256, PS384, PS512, \
+                 ES256, ES384 or EdDSA"
             ));
         };
         let read = |name| {
             let path = option(name).filter(|path| !path.is_empty());
             let read = path.map(|path| {
-                fs::read(path).map_err(|error| format!("its {name} {path} cannot be read: {error}"))
+                fs::read(path).map_err(|error| format!("failed to read {name} {path}: {error}"))
             });
             read.transpose()
         };
         let (private, public) = (read("priv-key")?, read("pub-key")?);
-        let lifetime = match option("ttl").filter(|ttl| !ttl.is_empty()) {
+        let ttl = match option("ttl").filter(|ttl| !ttl.is_empty()) {
             Some(ttl) => {
-                parse_duration(ttl).ok_or_else(|| format!("its ttl {ttl:?} is not a duration"))?
+                parse_duration(ttl).ok_or_else(|| format!("invalid ttl {ttl:?}: not a duration"))?
             }
             None => DEFAULT_TTL,
         };
         let (private, verification_key) = match method {
             JwtAlgorithm::Hmac(algorithm) => {
                 let secret = private.filter(|secret| !secret.is_empty());
-                let secret = secret.ok_or("it needs a priv-key: the file with the secret")?;
+                let secret = secret.ok_or("missing priv-key: the file with the secret")?;
                 (
                     None,
                     VerificationKey::Secret(hmac::Key::new(algorithm, &secret)),
@@ -69,21 +69,20 @@ impl Signer {
                 let private = private
                     .map(|pem| PrivateKey::from_pem_for(name, &pem))
                     .transpose();
-                let private =
-                    private.map_err(|reason| format!("its priv-key cannot be used: {reason}"))?;
+                let private = private.map_err(|reason| format!("invalid priv-key: {reason}"))?;
                 let parse_public_key = |pem: Vec<u8>| {
                     let key = PublicKey::parse_all(&pem)
                         .into_iter()
                         .find(|key| key.supports(method));
-                    key.ok_or("its pub-key has no key in PEM format for its sign-method")
+                    key.ok_or("pub-key contains no PEM key for the sign-method")
                 };
                 let key = match (&private, public.map(parse_public_key).transpose()?) {
                     (Some(private), Some(public)) if private.public.id != public.id => {
-                        return Err("its pub-key and priv-key do not match".to_owned());
+                        return Err("pub-key and priv-key do not match".to_owned());
                     }
                     (Some(private), _) => private.public.clone(),
                     (None, Some(public)) => public,
-                    (None, None) => return Err("it needs a priv-key or a pub-key".to_owned()),
+                    (None, None) => return Err("missing priv-key or pub-key".to_owned()),
                 };
                 (private, VerificationKey::Public(key))
             }
@@ -92,14 +91,14 @@ impl Signer {
             method: name.to_owned(),
             private,
             verification_key,
-            lifetime,
+            ttl,
         })
     }
 
     /// Issues a token for a user whose password was verified at auth revision `revision`. Returns `None` if only a
     /// public key is configured. `now` is the time since the Unix epoch.
     pub(crate) fn sign(&self, user: &str, revision: u64, now: Duration) -> Option<String> {
-        let expires = (now + self.lifetime).as_secs();
+        let expires = (now + self.ttl).as_secs();
         let claims = json!({"username": user, "revision": revision, "exp": expires});
         jwt::encode(
             &json!({"alg": self.method, "typ": "JWT"}),
@@ -258,27 +257,24 @@ mod tests {
         let other = write(dir.path(), "other.pem", &other.public_key_pem());
         let path = private.to_str().unwrap();
         let cases: [(&[(&str, &str)], &str); 8] = [
-            (&[("priv-key", path)], "its sign-method is \"\""),
-            (&[("sign-method", "ES512")], "its sign-method is \"ES512\""),
-            (
-                &[("sign-method", "RS256")],
-                "it needs a priv-key or a pub-key",
-            ),
-            (&[("sign-method", "HS256")], "it needs a priv-key"),
+            (&[("priv-key", path)], "invalid sign-method \"\""),
+            (&[("sign-method", "ES512")], "invalid sign-method \"ES512\""),
+            (&[("sign-method", "RS256")], "missing priv-key or pub-key"),
+            (&[("sign-method", "HS256")], "missing priv-key"),
             (
                 &[("sign-method", "RS256"), ("priv-key", "/nowhere")],
-                "its priv-key /nowhere cannot be read",
+                "failed to read priv-key /nowhere",
             ),
             (
                 &[("sign-method", "ES256"), ("priv-key", path)],
-                "its priv-key cannot be used",
+                "invalid priv-key",
             ),
             (
                 &[
                     ("sign-method", "RS256"),
                     ("pub-key", other.to_str().unwrap()),
                 ],
-                "its pub-key has no key in PEM format for its sign-method",
+                "pub-key contains no PEM key for the sign-method",
             ),
             (
                 &[
@@ -286,7 +282,7 @@ mod tests {
                     ("priv-key", path),
                     ("ttl", "soon"),
                 ],
-                "its ttl \"soon\" is not a duration",
+                "invalid ttl \"soon\": not a duration",
             ),
         ];
         for (options, reason) in cases {

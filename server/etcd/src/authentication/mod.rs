@@ -173,7 +173,7 @@ mod tests {
         ));
         for (spec, reason) in [
             ("secret", "it must be simple, jwt"),
-            ("jwt", "its sign-method is \"\""),
+            ("jwt", "invalid sign-method \"\""),
             ("jwt,sign-method", "where it needs name=value"),
             ("jwt,priv-key=a=b", "where it needs name=value"),
             ("jwt,ttl=1m,ttl=2m", "the option ttl twice"),

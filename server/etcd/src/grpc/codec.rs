@@ -230,13 +230,13 @@ pub(crate) struct RangeSummary {
     pub(crate) count: i64,
 }
 
-/// Encodes a `RangeResponse` from pre-encoded records. If `wrapped`, it is nested in a `RangeStreamResponse`.
+/// Encodes a `RangeResponse` from pre-encoded records. If `is_range_stream`, it is nested in a `RangeStreamResponse`.
 pub(crate) fn range_response(
     summary: &RangeSummary,
     records: Vec<Record>,
-    wrapped: bool,
+    is_range_stream: bool,
 ) -> Result<Body, Status> {
-    let encoder = RangeEncoder::new(summary, records, wrapped)?;
+    let encoder = RangeEncoder::new(summary, records, is_range_stream)?;
     Ok(if encoder.remaining <= CHUNK_BYTES {
         Body::Message(encoder.encode_all())
     } else {
@@ -276,10 +276,10 @@ impl RangeEncoder {
     pub(crate) fn new(
         summary: &RangeSummary,
         records: Vec<Record>,
-        wrapped: bool,
+        is_range_stream: bool,
     ) -> Result<Self, Status> {
         let lens = records.iter().map(|record| record.encoded().len());
-        let mut encoder = Self::with_lengths(summary, lens, wrapped)?;
+        let mut encoder = Self::with_lengths(summary, lens, is_range_stream)?;
         encoder.feed(records);
         Ok(encoder)
     }
@@ -288,7 +288,7 @@ impl RangeEncoder {
     pub(crate) fn with_lengths(
         summary: &RangeSummary,
         lens: impl Iterator<Item = usize>,
-        wrapped: bool,
+        is_range_stream: bool,
     ) -> Result<Self, Status> {
         let tail = Tail {
             more: summary.more,
@@ -301,12 +301,16 @@ impl RangeEncoder {
         let pairs: usize = lens.map(field_length).fold(0, usize::saturating_add);
         let inner = pairs.saturating_add(header_length + tail.length());
         check_length(inner)?;
-        let outer = if wrapped { field_length(inner) } else { inner };
+        let outer = if is_range_stream {
+            field_length(inner)
+        } else {
+            inner
+        };
         check_length(outer)?;
 
         let mut head = BytesMut::with_capacity(PREFIX_LEN + (outer - inner) + header_length);
         put_prefix(&mut head, outer);
-        if wrapped {
+        if is_range_stream {
             head.put_u8(tag::RANGE_RESPONSE);
             put_varint(&mut head, inner as u64);
         }
@@ -596,8 +600,8 @@ mod tests {
         }
     }
 
-    fn range_body(summary: &RangeSummary, records: Vec<Record>, wrapped: bool) -> Body {
-        range_response(summary, records, wrapped).expect("the response is within the limit")
+    fn range_body(summary: &RangeSummary, records: Vec<Record>, is_range_stream: bool) -> Body {
+        range_response(summary, records, is_range_stream).expect("the response is within the limit")
     }
 
     /// A message that reports the given length, and panics if it is encoded.

@@ -1,4 +1,4 @@
-//! Responses to ranges that are too large to read on the connection's shard. They are read page by page on other
+//! Responses to ranges that are too large to read on the connection's thread. They are read page by page on other
 //! threads while they are sent.
 //!
 //! The message length is sent first, so the keys are selected up front. At most one page of values is in memory.
@@ -30,16 +30,17 @@ pub(super) struct LargeRange {
 }
 
 impl LargeRange {
-    /// Prepares the response. `summary` and `wrapped` are as in [`RangeEncoder::new`]. Fails if it exceeds the maximum
-    /// message size.
+    /// Prepares the response. `summary` and `is_range_stream` are as in [`RangeEncoder::new`]. Fails if it exceeds
+    /// the maximum message size.
     pub(super) fn new(
         node: Node,
         offload: Arc<Offload>,
         selected: SelectedKeys,
-        (summary, wrapped): (&RangeSummary, bool),
+        (summary, is_range_stream): (&RangeSummary, bool),
         memory: OwnedSemaphorePermit,
     ) -> Result<Self, Status> {
-        let encoder = RangeEncoder::with_lengths(summary, selected.encoded_lens(), wrapped)?;
+        let encoder =
+            RangeEncoder::with_lengths(summary, selected.encoded_lens(), is_range_stream)?;
         Ok(Self {
             node,
             offload,
@@ -68,7 +69,7 @@ impl LargeRange {
             let (reader, selected) = (self.node.reader().clone(), self.selected.clone());
             let read = move || reader.read_page(&selected, page);
             let records = if is_in_memory {
-                // Cloning a page of in-memory records is cheap, but the shard has other connections to serve.
+                // Cloning a page of in-memory records is cheap, but this thread has other connections to serve.
                 tokio::task::yield_now().await;
                 read()
             } else {

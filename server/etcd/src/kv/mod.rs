@@ -87,7 +87,7 @@ async fn range_as_one_message(
     Ok(reply)
 }
 
-/// Handles a range that is too large to read on the shard.
+/// Handles a range that is too large to read on the connection's thread.
 async fn large_range(
     service: &Service,
     context: &Context,
@@ -154,8 +154,8 @@ async fn select_keys(
         let (reader, from, owned_request) = (reader.clone(), view.clone(), request.clone());
         let selected = service
             .large_reads
-            .run(Some(context.remaining()), move |interest| {
-                reader.select_keys(&from, &owned_request, &|| interest.is_waiting())
+            .run(Some(context.remaining()), move |caller| {
+                reader.select_keys(&from, &owned_request, &|| caller.is_waiting())
             })
             .await?
             .map_err(|error| store_failure(&service.node, &error))?
@@ -318,7 +318,7 @@ pub(crate) async fn txn(
     Ok(reply)
 }
 
-/// Evaluates a read-only `Txn` that is too large to run on the shard.
+/// Evaluates a read-only `Txn` that is too large to run on the connection's thread.
 async fn large_txn(
     service: &Service,
     context: &Context,
@@ -328,8 +328,8 @@ async fn large_txn(
     let reader = service.node.reader().clone();
     service
         .large_reads
-        .run(Some(context.remaining()), move |interest| {
-            reader.txn_within(&view, &request, u64::MAX, &|| interest.is_waiting())
+        .run(Some(context.remaining()), move |caller| {
+            reader.txn_within(&view, &request, u64::MAX, &|| caller.is_waiting())
         })
         .await?
         .map_err(|error| store_failure(&service.node, &error))?

@@ -38,7 +38,7 @@ pub(super) struct RangeStream {
 
 impl RangeStream {
     /// Starts the stream. The range is counted first, so that an error can still be the only response. If counting is
-    /// too expensive for the shard, it is offloaded, waiting at most until the request times out.
+    /// too expensive for the connection's thread, it is offloaded, waiting at most until the request times out.
     pub(super) async fn start(
         service: &Service,
         context: &Context,
@@ -62,8 +62,8 @@ impl RangeStream {
         let mut pages = match into_status(&node, inline)? {
             Some(pages) => pages,
             None => {
-                let count = move |interest: &CallerStatus| {
-                    Pages::new(&reader, view, request, u64::MAX, &|| interest.is_waiting())
+                let count = move |caller: &CallerStatus| {
+                    Pages::new(&reader, view, request, u64::MAX, &|| caller.is_waiting())
                 };
                 let counted = offload.run(Some(context.remaining()), count).await?;
                 into_status(&node, counted)?.ok_or(status::CANCELED)?
@@ -115,8 +115,8 @@ impl RangeStream {
                 return Ok(None);
             };
             let reader = self.node.reader().clone();
-            let read = self.offload.run(None, move |interest| {
-                let records = pages.read(&reader, u64::MAX, &|| interest.is_waiting());
+            let read = self.offload.run(None, move |caller| {
+                let records = pages.read(&reader, u64::MAX, &|| caller.is_waiting());
                 (pages, records)
             });
             let (pages, records) = read.await?;

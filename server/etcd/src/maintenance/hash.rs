@@ -18,8 +18,8 @@ pub(crate) async fn hash_kv(
     let revision = view.revision;
     let hashed = service
         .hashes
-        .run(context.client_remaining(), move |interest| {
-            reader.hash_kv(&view, request.revision, &|| interest.is_waiting())
+        .run(context.client_remaining(), move |caller| {
+            reader.hash_kv(&view, request.revision, &|| caller.is_waiting())
         })
         .await?;
     let hash = hashed
@@ -48,8 +48,8 @@ pub(crate) async fn hash(
     let revision = view.revision;
     let hashed = service
         .hashes
-        .run(context.client_remaining(), move |interest| {
-            reader.hash_all(&view, &|| interest.is_waiting())
+        .run(context.client_remaining(), move |caller| {
+            reader.hash_all(&view, &|| caller.is_waiting())
         })
         .await?;
     let hash = hashed

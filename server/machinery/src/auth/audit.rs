@@ -104,10 +104,10 @@ impl Policy {
     pub fn parse(source: &str) -> Result<Self, String> {
         let policy: Self = serde_saphyr::from_str(source).map_err(|error| error.to_string())?;
         if (&*policy.api_version, &*policy.kind) != ("audit.k8s.io/v1", "Policy") {
-            return Err("it needs `apiVersion: audit.k8s.io/v1` and `kind: Policy`".to_owned());
+            return Err("expected `apiVersion: audit.k8s.io/v1` and `kind: Policy`".to_owned());
         }
         if policy.rules.is_empty() {
-            return Err("it has no rules".to_owned());
+            return Err("the policy has no rules".to_owned());
         }
         for (index, rule) in policy.rules.iter().enumerate() {
             if rule.level.is_none() {

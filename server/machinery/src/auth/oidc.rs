@@ -103,7 +103,7 @@ impl AuthenticationConfiguration {
         if !config.api_version.starts_with("apiserver.config.k8s.io/v1")
             || config.kind != "AuthenticationConfiguration"
         {
-            return Err("it needs `apiVersion: apiserver.config.k8s.io/v1` and `kind: AuthenticationConfiguration`".to_owned());
+            return Err("expected `apiVersion: apiserver.config.k8s.io/v1` and `kind: AuthenticationConfiguration`".to_owned());
         }
         Ok(config)
     }

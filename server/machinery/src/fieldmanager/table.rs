@@ -43,7 +43,7 @@ pub(super) struct Table {
 }
 
 pub(super) static TABLE: LazyLock<Table> = LazyLock::new(|| {
-    let file: File = serde_saphyr::from_str(include_str!("../../data/owned.yaml"))
+    let file: File = serde_saphyr::from_str(include_str!("../../data/server_side_apply.yaml"))
         .expect("the embedded table is valid");
     let sets = |paths: Paths| {
         paths

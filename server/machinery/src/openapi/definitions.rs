@@ -58,7 +58,7 @@ impl Definitions {
     /// Adds the definitions of the given custom resources.
     pub(super) fn with<'a>(
         mut self,
-        kinds: impl Iterator<Item = &'a ApiResource>,
+        resources: impl Iterator<Item = &'a ApiResource>,
         spec_version: SpecVersion,
     ) -> Self {
         let status = &Self::common().documents["io.k8s.apimachinery.pkg.apis.meta.v1.Status"];
@@ -70,9 +70,15 @@ impl Definitions {
             spec_version,
             types: &types,
         };
-        for kind in kinds.filter(|kind| kind.custom.is_some()) {
-            self.add(definition_name(kind, &kind.list_kind()), builder.list(kind));
-            self.add(definition_name(kind, &kind.kind), builder.object(kind));
+        for resource in resources.filter(|resource| resource.custom.is_some()) {
+            self.add(
+                definition_name(resource, &resource.list_kind()),
+                builder.list(resource),
+            );
+            self.add(
+                definition_name(resource, &resource.kind),
+                builder.object(resource),
+            );
         }
         self
     }

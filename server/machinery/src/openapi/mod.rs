@@ -25,17 +25,21 @@ use crate::scheme::api_resource::{ApiResource, Scheme};
 const VERSION: &str = "v1.37.0";
 
 /// Returns the names of all documents: `api/v1`, `apis/apps/v1` and so on.
-pub fn names(kinds: &Scheme) -> Vec<String> {
-    let groups = groups(kinds).into_iter();
-    groups.map(|kinds| document_name(kinds[0])).collect()
+pub fn names(scheme: &Scheme) -> Vec<String> {
+    let groups = groups(scheme).into_iter();
+    groups
+        .map(|resources| document_name(resources[0]))
+        .collect()
 }
 
 /// Returns the OpenAPI v3 document of a group version, or `None` if it is not served. This is fast for custom resources
 /// and slow for built-in ones, so use [`documents`] to get all of them.
-pub fn document(kinds: &Scheme, name: &str) -> Option<Value> {
-    let kinds = kinds.all().iter().map(AsRef::as_ref);
-    let served: Vec<&ApiResource> = kinds.filter(|kind| document_name(kind) == name).collect();
-    let defs = match served.iter().all(|kind| kind.custom.is_some()) {
+pub fn document(scheme: &Scheme, name: &str) -> Option<Value> {
+    let resources = scheme.all().iter().map(AsRef::as_ref);
+    let served: Vec<&ApiResource> = resources
+        .filter(|resource| document_name(resource) == name)
+        .collect();
+    let defs = match served.iter().all(|resource| resource.custom.is_some()) {
         _ if served.is_empty() => return None,
         true => Definitions::common().clone(),
         false => Definitions::builtin(),
@@ -45,33 +49,33 @@ pub fn document(kinds: &Scheme, name: &str) -> Option<Value> {
 }
 
 /// Returns the OpenAPI v3 documents of all group versions with their names.
-pub fn documents(kinds: &Scheme) -> Vec<(String, Value)> {
+pub fn documents(scheme: &Scheme) -> Vec<(String, Value)> {
     let mut builtin = None;
-    let document = |kinds: Vec<&ApiResource>| {
-        let name = document_name(kinds[0]);
-        let own = kinds.iter().copied();
-        if kinds.iter().all(|kind| kind.custom.is_some()) {
+    let document = |resources: Vec<&ApiResource>| {
+        let name = document_name(resources[0]);
+        let own = resources.iter().copied();
+        if resources.iter().all(|resource| resource.custom.is_some()) {
             let defs = Definitions::common().clone().with(own, SpecVersion::V3);
-            return (name, v3::document(&defs, &kinds));
+            return (name, v3::document(&defs, &resources));
         }
         let defs = builtin.take().unwrap_or_else(Definitions::builtin);
         let defs = builtin.insert(defs.with(own, SpecVersion::V3));
-        (name, v3::document(defs, &kinds))
+        (name, v3::document(defs, &resources))
     };
-    groups(kinds).into_iter().map(document).collect()
+    groups(scheme).into_iter().map(document).collect()
 }
 
 /// Groups resources by group version, in order of first appearance.
-fn groups(kinds: &Scheme) -> Vec<Vec<&ApiResource>> {
+fn groups(scheme: &Scheme) -> Vec<Vec<&ApiResource>> {
     let mut groups: Vec<Vec<&ApiResource>> = Vec::new();
     let mut indices = HashMap::new();
-    for kind in kinds.all().iter().map(AsRef::as_ref) {
+    for resource in scheme.all().iter().map(AsRef::as_ref) {
         let index = *indices
-            .entry((&kind.group, &kind.version))
+            .entry((&resource.group, &resource.version))
             .or_insert(groups.len());
         match groups.get_mut(index) {
-            Some(group) => group.push(kind),
-            None => groups.push(vec![kind]),
+            Some(group) => group.push(resource),
+            None => groups.push(vec![resource]),
         }
     }
     groups
@@ -90,15 +94,15 @@ pub fn index(documents: &[(String, String)]) -> Value {
 }
 
 /// Returns `/openapi/v2` as JSON.
-pub fn v2_json(kinds: &Scheme) -> Value {
-    let all = kinds.all().iter().map(AsRef::as_ref);
+pub fn v2_json(scheme: &Scheme) -> Value {
+    let all = scheme.all().iter().map(AsRef::as_ref);
     let defs = Definitions::builtin().with(all, SpecVersion::V2);
-    v2::document(&defs, kinds)
+    v2::document(&defs, scheme)
 }
 
 /// Returns `/openapi/v2` as `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`, which kubectl requests.
-pub fn v2_protobuf(kinds: &Scheme) -> Vec<u8> {
-    protobuf::document(&v2_json(kinds))
+pub fn v2_protobuf(scheme: &Scheme) -> Vec<u8> {
+    protobuf::document(&v2_json(scheme))
 }
 
 /// Returns the name of the document that contains a resource.
@@ -110,8 +114,8 @@ pub fn document_name(resource: &ApiResource) -> String {
 }
 
 /// Returns the `info` object. Upstream uses a different title for custom resources.
-fn info(kinds: &[&ApiResource]) -> Value {
-    match kinds.iter().all(|kind| kind.custom.is_some()) {
+fn info(resources: &[&ApiResource]) -> Value {
+    match resources.iter().all(|resource| resource.custom.is_some()) {
         true => json!({ "title": "Kubernetes CRD Swagger", "version": "v0.1.0" }),
         false => json!({ "title": "Kubernetes", "version": VERSION }),
     }
@@ -120,12 +124,12 @@ fn info(kinds: &[&ApiResource]) -> Value {
 /// Returns the `paths` object. `write` renders an operation in the document's format.
 fn paths<'a>(
     defs: &Definitions,
-    kinds: impl Iterator<Item = &'a ApiResource>,
+    resources: impl Iterator<Item = &'a ApiResource>,
     write: impl Fn(&Operation) -> Value,
     parameters: impl Fn(&Operation) -> Value,
 ) -> Map {
     let mut paths = Map::new();
-    let operations = kinds.flat_map(|kind| operations::for_resource(defs, kind));
+    let operations = resources.flat_map(|resource| operations::for_resource(defs, resource));
     for operation in operations {
         let item = paths
             .entry(operation.path.clone())

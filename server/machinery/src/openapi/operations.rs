@@ -191,19 +191,19 @@ const PATCHES: [&str; 4] = [
 ];
 
 /// Returns all operations of a resource.
-pub(super) fn for_resource(defs: &Definitions, kind: &ApiResource) -> Vec<Operation> {
-    let builder = Builder { defs, kind };
+pub(super) fn for_resource(defs: &Definitions, resource: &ApiResource) -> Vec<Operation> {
+    let builder = Builder { defs, resource };
     let mut operations = vec![builder.discovery()];
     // A watch is a list with `watch=true`.
-    for verb in kind.verbs.iter().filter(|verb| *verb != "watch") {
-        operations.push(builder.operation(verb, None, kind.namespaced));
+    for verb in resource.verbs.iter().filter(|verb| *verb != "watch") {
+        operations.push(builder.operation(verb, None, resource.namespaced));
     }
-    if kind.namespaced && kind.supports_verb("list") {
+    if resource.namespaced && resource.supports_verb("list") {
         operations.push(builder.operation("list", None, false));
     }
-    for subresource in &kind.subresources {
+    for subresource in &resource.subresources {
         for verb in &subresource.verbs {
-            operations.push(builder.operation(verb, Some(subresource), kind.namespaced));
+            operations.push(builder.operation(verb, Some(subresource), resource.namespaced));
         }
     }
     operations
@@ -212,20 +212,20 @@ pub(super) fn for_resource(defs: &Definitions, kind: &ApiResource) -> Vec<Operat
 /// Builds the operations of a resource.
 struct Builder<'a> {
     defs: &'a Definitions,
-    kind: &'a ApiResource,
+    resource: &'a ApiResource,
 }
 
 impl Builder<'_> {
     fn root(&self) -> String {
-        match self.kind.group.as_str() {
-            "" => format!("/api/{}/", self.kind.version),
-            group => format!("/apis/{group}/{}/", self.kind.version),
+        match self.resource.group.as_str() {
+            "" => format!("/api/{}/", self.resource.version),
+            group => format!("/apis/{group}/{}/", self.resource.version),
         }
     }
 
     /// Returns the group as used in identifiers: `apps`, `core`, `rbacAuthorization`.
     fn group(&self) -> String {
-        let group = match self.kind.group.as_str() {
+        let group = match self.resource.group.as_str() {
             "" => "core",
             group => group.strip_suffix(".k8s.io").unwrap_or(group),
         };
@@ -235,12 +235,12 @@ impl Builder<'_> {
     }
 
     fn tag(&self) -> String {
-        format!("{}_{}", self.group(), self.kind.version)
+        format!("{}_{}", self.group(), self.resource.version)
     }
 
     /// Returns a name such as `AppsV1`.
     fn group_version(&self) -> String {
-        capitalize(&self.group()) + &capitalize(&self.kind.version)
+        capitalize(&self.group()) + &capitalize(&self.resource.version)
     }
 
     /// Returns the discovery operation. Every resource in a group version adds an identical one.
@@ -268,7 +268,7 @@ impl Builder<'_> {
         subresource: Option<&Subresource>,
         is_in_namespace: bool,
     ) -> Operation {
-        let kind = self.kind;
+        let resource = self.resource;
         let is_named =
             subresource.is_some() || matches!(verb, "get" | "update" | "patch" | "delete");
         let mut path = self.root();
@@ -280,10 +280,10 @@ impl Builder<'_> {
                 "object name and auth scope, such as for teams and projects".to_owned(),
             ));
         }
-        path += &kind.plural;
+        path += &resource.plural;
         if is_named {
             path += "/{name}";
-            path_parameters.push(("name", format!("name of the {}", kind.kind)));
+            path_parameters.push(("name", format!("name of the {}", resource.kind)));
         }
         if let Some(subresource) = subresource {
             path += "/";
@@ -292,14 +292,14 @@ impl Builder<'_> {
 
         let (group, version, name) = match subresource {
             Some(subresource) => (
-                subresource.group.as_deref().unwrap_or(&kind.group),
-                subresource.version.as_deref().unwrap_or(&kind.version),
-                subresource.kind.as_deref().unwrap_or(&kind.kind),
+                subresource.group.as_deref().unwrap_or(&resource.group),
+                subresource.version.as_deref().unwrap_or(&resource.version),
+                subresource.kind.as_deref().unwrap_or(&resource.kind),
             ),
             None => (
-                kind.group.as_str(),
-                kind.version.as_str(),
-                kind.kind.as_str(),
+                resource.group.as_str(),
+                resource.version.as_str(),
+                resource.kind.as_str(),
             ),
         };
         let definition = self.defs.name(group, version, name).map(str::to_owned);
@@ -322,11 +322,11 @@ impl Builder<'_> {
             "connect" => (None, &[OK]),
             "post" => (definition.clone(), &[OK, CREATED, ACCEPTED]),
             "put" | "patch" => (definition.clone(), &[OK, CREATED]),
-            "delete" if kind.returns_deleted => (definition.clone(), &[OK, ACCEPTED]),
+            "delete" if resource.returns_deleted => (definition.clone(), &[OK, ACCEPTED]),
             "delete" => (status(), &[OK, ACCEPTED]),
             "deletecollection" => (status(), &[OK]),
             "list" => {
-                let list = self.defs.name(group, version, &kind.list_kind());
+                let list = self.defs.name(group, version, &resource.list_kind());
                 (list.map(str::to_owned), &[OK])
             }
             _ => (definition.clone(), &[OK]),
@@ -343,7 +343,7 @@ impl Builder<'_> {
                 is_in_namespace,
                 is_connect,
             ),
-            description: describe(action, &kind.kind, subresource),
+            description: describe(action, &resource.kind, subresource),
             tag: self.tag(),
             gvk: json!({ "group": group, "version": version, "kind": name }),
             path_parameters,
@@ -379,10 +379,10 @@ impl Builder<'_> {
 
     /// Returns the supported patch types. Strategic merge patch needs list merge keys, which custom resources lack.
     fn patches(&self) -> &'static [&'static str] {
-        let kind = self.kind;
-        let is_known = kind.custom.is_none()
+        let resource = self.resource;
+        let is_known = resource.custom.is_none()
             && Models::builtin()
-                .by_gvk(&kind.group, &kind.version, &kind.kind)
+                .by_gvk(&resource.group, &resource.version, &resource.kind)
                 .is_some();
         if is_known { &PATCHES } else { &PATCHES[..3] }
     }
@@ -398,7 +398,7 @@ impl Builder<'_> {
         is_in_namespace: bool,
         is_connect: bool,
     ) -> String {
-        let kind = self.kind;
+        let resource = self.resource;
         let mut id = if is_connect {
             format!("connect{}{}", self.group_version(), capitalize(method))
         } else {
@@ -410,10 +410,10 @@ impl Builder<'_> {
         if is_in_namespace {
             id += "Namespaced";
         }
-        id += &kind.kind;
+        id += &resource.kind;
         if let Some(subresource) = subresource {
             id += &capitalize(&subresource.name);
-        } else if kind.namespaced && !is_in_namespace {
+        } else if resource.namespaced && !is_in_namespace {
             id += "ForAllNamespaces";
         }
         id

@@ -11,16 +11,20 @@ use crate::scheme::api_resource::Scheme;
 /// The `$ref` prefix in the v2 document.
 pub(super) const REF_PREFIX: &str = "#/definitions/";
 
-pub(super) fn document(defs: &Definitions, kinds: &Scheme) -> Value {
-    let all = kinds.all().iter().map(AsRef::as_ref);
+pub(super) fn document(defs: &Definitions, scheme: &Scheme) -> Value {
+    let all = scheme.all().iter().map(AsRef::as_ref);
     let paths = super::paths(defs, all, operation, path_parameters);
     let mut definitions = defs.reachable_from(paths.values());
     let mut paths = Value::Object(paths);
     downgrade_to_v2(&mut paths);
     // Custom resource definitions are already in v2 form, and their defaults may contain keys that look like keywords.
-    let customs = kinds.all().iter().filter(|kind| kind.custom.is_some());
-    let names = customs.flat_map(|kind| {
-        [kind.kind.clone(), kind.list_kind()].map(|name| custom::definition_name(kind, &name))
+    let customs = scheme
+        .all()
+        .iter()
+        .filter(|resource| resource.custom.is_some());
+    let names = customs.flat_map(|resource| {
+        [resource.kind.clone(), resource.list_kind()]
+            .map(|name| custom::definition_name(resource, &name))
     });
     let names: HashSet<String> = names.collect();
     for (name, definition) in &mut definitions {

@@ -6,12 +6,12 @@ use crate::json::{Map, Value, json};
 use crate::scheme::api_resource::ApiResource;
 
 /// Returns the document for the resources of one group version.
-pub(super) fn document(defs: &Definitions, kinds: &[&ApiResource]) -> Value {
-    let paths = super::paths(defs, kinds.iter().copied(), operation, path_parameters);
+pub(super) fn document(defs: &Definitions, resources: &[&ApiResource]) -> Value {
+    let paths = super::paths(defs, resources.iter().copied(), operation, path_parameters);
     let schemas = defs.reachable_from(paths.values());
     json!({
         "openapi": "3.0.0",
-        "info": super::info(kinds),
+        "info": super::info(resources),
         "paths": paths,
         "components": {
             "schemas": schemas,

@@ -128,20 +128,20 @@ impl Layouts {
             column.ok_or_else(|| format!("no common column {name:?}"))
         };
         let mut by_kind = Vec::with_capacity(file.kinds.len());
-        for kind in file.kinds {
-            let columns = kind.columns.iter().map(|column| match column {
+        for entry in file.kinds {
+            let columns = entry.columns.iter().map(|column| match column {
                 ColumnEntry::Common(name) => find(name),
                 ColumnEntry::Inline(column) => column.compile(&documents),
             });
-            let conditions = kind
+            let conditions = entry
                 .row_conditions
                 .into_iter()
                 .map(RowConditionSpec::compile);
             by_kind.push(Layout {
                 columns: columns.collect::<Result<_, _>>()?,
                 conditions: conditions.collect::<Result<_, _>>()?,
-                group: kind.group,
-                kind: kind.kind,
+                group: entry.group,
+                kind: entry.kind,
             });
         }
         let (name, age) = (find("Name")?, find("Age")?);

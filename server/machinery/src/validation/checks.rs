@@ -1,12 +1,26 @@
 //! Maps the check names in `data/rules.yaml` and `data/warnings.yaml` to functions.
 
+use super::batch;
+use super::cluster;
+use super::config;
+use super::container;
 use super::error_list::ErrorList;
+use super::event;
 use super::field::Field;
+use super::ip;
+use super::labels;
+use super::names;
+use super::network;
+use super::pod;
+use super::rbac;
+use super::registration;
 use super::resources::{self, Context};
-use super::{
-    batch, cluster, config, container, event, extension, ip, labels, names, network, pod, rbac,
-    scheduling, service, storage, volume, warnings, workload,
-};
+use super::scheduling;
+use super::service;
+use super::storage;
+use super::volume;
+use super::warnings;
+use super::workload;
 use crate::scheme::api_resource::NameRule;
 
 /// Checks a value.
@@ -158,8 +172,8 @@ pub(super) fn comparison(name: &str) -> Option<Comparison> {
         "secret" => config::check_secret,
         "coreEvent" => event::check_core,
         "event" => event::check,
-        "apiService" => extension::check_api_service,
-        "webhooks" => extension::check_webhooks,
+        "apiService" => registration::check_api_service,
+        "webhooks" => registration::check_webhooks,
         // Warnings.
         "workloadName" => warnings::check_name,
         "oldTemplate" => warnings::check_old_template,

@@ -11,7 +11,7 @@ use holdfast_machinery::cel::{Budget, CompileError, DeclType, EvalError, Program
 use holdfast_machinery::json::{Value, json};
 
 static SUBJECT: LazyLock<Value> =
-    LazyLock::new(|| serde_saphyr::from_str(include_str!("subject.yaml")).unwrap());
+    LazyLock::new(|| serde_saphyr::from_str(include_str!("input.yaml")).unwrap());
 static DECL_TYPE: LazyLock<Arc<DeclType>> =
     LazyLock::new(|| DeclType::from_schema(&SUBJECT["schema"], false).unwrap());
 

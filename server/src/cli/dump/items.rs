@@ -14,7 +14,7 @@ use super::state::StateArgs;
 use super::{DumpError, add_bytes, member};
 
 /// The column families in print order, from smallest to largest.
-const FAMILIES: [Family; 4] = [Family::Meta, Family::Tip, Family::Kv, Family::Log];
+const FAMILIES: [Family; 4] = [Family::Meta, Family::Index, Family::Kv, Family::Changelog];
 
 /// Prints a database line by line.
 pub(super) struct Printer<'a, W> {
@@ -148,7 +148,7 @@ impl<'a, W: Write> Printer<'a, W> {
     fn fields(&self, item: &Item<'_>) -> Value {
         let mut line = json!({});
         match item {
-            Item::Version {
+            Item::Revision {
                 op,
                 sub,
                 superseded,
@@ -162,14 +162,14 @@ impl<'a, W: Write> Printer<'a, W> {
                     line["superseded"] = true.into();
                 }
                 if *op == Op::Put {
-                    add_tags(&mut line, fields);
+                    add_kv_metadata(&mut line, fields);
                     self.add_value(&mut line, fields.value);
                 }
             }
             Item::Live { fields, value_len } => {
                 add_bytes(&mut line, "key", fields.key);
                 line["revision"] = fields.mod_revision.into();
-                add_tags(&mut line, fields);
+                add_kv_metadata(&mut line, fields);
                 line["value_bytes"] = (*value_len).into();
             }
             Item::Change {
@@ -246,7 +246,7 @@ fn name(op: Op) -> &'static str {
     }
 }
 
-fn add_tags(line: &mut Value, fields: &Fields<'_>) {
+fn add_kv_metadata(line: &mut Value, fields: &Fields<'_>) {
     line["create_revision"] = fields.create_revision.into();
     line["version"] = fields.version.into();
     if fields.lease != 0 {

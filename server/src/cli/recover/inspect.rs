@@ -7,8 +7,9 @@ use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotMeta, Vote};
-use holdfast_store::internal::raft::reconcile::Reconciliation;
-use holdfast_store::internal::raft::{StartError, reconcile};
+use holdfast_store::internal::raft::StartError;
+use holdfast_store::internal::raft::startup_check;
+use holdfast_store::internal::raft::startup_check::Reconciliation;
 use holdfast_store::internal::storage::data_dir::{Identity, RecoveryDir};
 
 use super::BoxError;
@@ -71,11 +72,11 @@ impl Inspection {
     ) -> Result<Self, BoxError> {
         let applied = database.applied();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        let state = reconcile::StatePosition {
+        let state = startup_check::StatePosition {
             applied,
             installed: database.installed,
         };
-        let agreed = reconcile::compare(state, index(wal.purged), index(wal.last), |id| {
+        let agreed = startup_check::compare(state, index(wal.purged), index(wal.last), |id| {
             Ok::<_, StartError>(
                 wal.entries
                     .get(&id.index)

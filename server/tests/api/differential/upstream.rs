@@ -4,7 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use holdfast_testkit::certificates::CertificateAuthority;
-use holdfast_testkit::{check, eventually, free_port, real};
+use holdfast_testkit::check;
+use holdfast_testkit::eventually;
+use holdfast_testkit::free_port;
+use holdfast_testkit::upstream_etcd;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -17,7 +20,7 @@ pub(crate) struct Upstream {
     pub(crate) endpoint: String,
     secure: String,
     program: Component,
-    _etcd: real::Etcd,
+    _etcd: upstream_etcd::Etcd,
     dir: TempDir,
 }
 
@@ -60,7 +63,7 @@ impl Upstream {
 
     pub(crate) fn start_with(extra_flags: &str) -> Self {
         let (dir, port) = (TempDir::new().unwrap(), free_port());
-        let etcd = real::Etcd::start_with(&["--unsafe-no-fsync"]);
+        let etcd = upstream_etcd::Etcd::start_with(&["--unsafe-no-fsync"]);
         let ca = CertificateAuthority::new(dir.path(), "ca");
         ca.issue("server", &["127.0.0.1"]);
         ca.issue_with("admin", &[], |params| {

@@ -273,10 +273,10 @@ fn ui_explains_pending_objects_and_hides_secret_values() {
     browser.evaluate("document.querySelector('#object details').open = true");
     browser.wait_for("document.querySelector('#object .added[data-managers=scaler]')?.innerText.includes('replicas: 7')");
     browser.evaluate("location.hash = '#/registry/secrets/default/credentials'");
-    let shown = "document.querySelector('#object').innerText";
-    browser.wait_for(&format!("{shown}.includes('password: (hidden)')"));
+    let object_text = "document.querySelector('#object').innerText";
+    browser.wait_for(&format!("{object_text}.includes('password: (hidden)')"));
     assert_eq!(
-        browser.evaluate(&format!("{shown}.includes('c2VzYW1l')")),
+        browser.evaluate(&format!("{object_text}.includes('c2VzYW1l')")),
         false
     );
     assert_eq!(browser.errors(), Vec::<String>::new());

@@ -22,7 +22,8 @@ use holdfast_proto::etcd::v3electionpb::{
 };
 use holdfast_proto::etcd::v3lockpb::{LockRequest, UnlockRequest};
 use holdfast_testkit::Node;
-use holdfast_testkit::real::{self, Etcd};
+use holdfast_testkit::upstream_etcd;
+use holdfast_testkit::upstream_etcd::Etcd;
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http2;
@@ -411,7 +412,7 @@ fn prepare(endpoint: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn authorization_of_every_rpc_matches_etcd() {
-    real::check_version();
+    upstream_etcd::check_version();
     let dir = tempfile::tempdir().unwrap();
     let peer = "--initial-advertise-peer-urls=http://127.0.0.1:3";
     let node = Node::start_with(&dir.path().join("data"), &[LOW_BCRYPT_COST, peer]);

@@ -12,7 +12,9 @@ use holdfast_client::{Client, Code, Error, Keys, Options};
 use holdfast_proto::etcd::etcdserverpb::AuthenticateRequest;
 use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use holdfast_testkit::http::{self, Response};
-use holdfast_testkit::real::{self, Etcd, run_tool};
+use holdfast_testkit::upstream_etcd;
+use holdfast_testkit::upstream_etcd::Etcd;
+use holdfast_testkit::upstream_etcd::run_tool;
 use holdfast_testkit::{Node, Signal, etcdctl, eventually, eventually_async, free_port};
 use serde_json::{Value, json};
 
@@ -346,7 +348,7 @@ fn login_slower_than_the_request_timeout_succeeds() {
 
 #[test]
 fn jwt_tokens_are_interchangeable_between_etcd_and_holdfast() {
-    real::check_version();
+    upstream_etcd::check_version();
     let dir = tempfile::tempdir().unwrap();
     let keys = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/testkit/keys");
     let token = format!(
@@ -410,7 +412,7 @@ fn check_permissions(endpoint: &str) {
 
 #[test]
 fn snapshots_carry_users_and_permissions_to_etcd_and_back() {
-    real::check_version();
+    upstream_etcd::check_version();
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let save = |endpoint: &str, file: &str| {
@@ -447,7 +449,7 @@ fn snapshots_carry_users_and_permissions_to_etcd_and_back() {
     check_permissions(&node.endpoint);
     save(&node.endpoint, &path("of_holdfast.db"));
 
-    let (peer, data) = (real::peer_url(), path("etcd"));
+    let (peer, data) = (upstream_etcd::peer_url(), path("etcd"));
     let members = format!("default={peer}");
     let file = path("of_holdfast.db");
     let arguments = [

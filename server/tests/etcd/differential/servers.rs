@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use holdfast_testkit::Node;
-use holdfast_testkit::real::{Etcd, peer_url};
+use holdfast_testkit::upstream_etcd::Etcd;
+use holdfast_testkit::upstream_etcd::peer_url;
 use rustix::fs::statvfs;
 use tempfile::TempDir;
 

@@ -217,12 +217,12 @@ impl Core {
         for number in touched.drain(..) {
             let hits = self.groups.take_hits(number);
             let group = self.groups.get(number);
-            if batch.must_read(&hits, &group.interest) {
+            if batch.must_read(&hits, &group.spec) {
                 // Reading here would block all watchers, so these become unsynced instead.
                 let members = group.members.iter();
                 demoted.extend(members.map(|member| {
-                    let interest = group.interest.clone();
-                    (interest, member.stream, State::Unsynced(after))
+                    let spec = group.spec.clone();
+                    (spec, member.stream, State::Unsynced(after))
                 }));
                 self.groups.reuse(number, hits);
                 continue;
@@ -230,7 +230,7 @@ impl Core {
             let options = &self.shared.options;
             let responses = batch.responses(
                 &hits,
-                &group.interest,
+                &group.spec,
                 options.message_bytes,
                 &self.shared.reader,
             )?;
@@ -247,7 +247,7 @@ impl Core {
                         stage(stream, ids, &responses, after, up_to, term)
                     {
                         let state = State::Blocked(cursor);
-                        demoted.push((group.interest.clone(), member.stream, state));
+                        demoted.push((group.spec.clone(), member.stream, state));
                     }
                 }
                 let receivers: usize = group
@@ -260,8 +260,8 @@ impl Core {
             self.groups.reuse(number, hits);
         }
         self.touched = touched;
-        for (interest, slot, state) in demoted {
-            let watch_ids = self.groups.leave_all(&interest, slot);
+        for (spec, slot, state) in demoted {
+            let watch_ids = self.groups.leave_all(&spec, slot);
             let stream = &mut self.streams[slot];
             stream.set_incomplete();
             for watch_id in watch_ids.iter() {
@@ -306,7 +306,7 @@ impl Core {
                 let was_sent = watcher.was_sent
                     || self
                         .groups
-                        .member(&watcher.interest, slot)
+                        .member(&watcher.spec, slot)
                         .is_some_and(|member| member.was_sent);
                 if !was_sent && self.is_up_to_date(watcher) {
                     idle.push(*watch_id);
@@ -317,7 +317,7 @@ impl Core {
                     continue;
                 };
                 watcher.was_sent = false;
-                if let Some(member) = self.groups.member(&watcher.interest, slot) {
+                if let Some(member) = self.groups.member(&watcher.spec, slot) {
                     member.was_sent = false;
                 }
             }
@@ -359,7 +359,7 @@ impl Core {
                     stream.set_incomplete();
                 }
                 self.groups
-                    .leave(&watcher.interest, watcher.stream, watcher.watch_id);
+                    .leave(&watcher.spec, watcher.stream, watcher.watch_id);
             }
             State::Unsynced(cursor) => drop(self.unsynced.remove(&(cursor, key))),
             State::Waiting(start) => drop(self.waiting.remove(&(start, key))),
@@ -380,10 +380,10 @@ impl Core {
         match watcher.state {
             State::Synced => {
                 self.synced += 1;
-                // The watchers of a group share one copy of their interest.
-                watcher.interest =
-                    self.groups
-                        .join(&watcher.interest, watcher.stream, watcher.watch_id);
+                // The watchers of a group share one copy of their spec.
+                watcher.spec = self
+                    .groups
+                    .join(&watcher.spec, watcher.stream, watcher.watch_id);
             }
             State::Unsynced(cursor) => drop(self.unsynced.insert((cursor, key))),
             State::Waiting(start) => drop(self.waiting.insert((start, key))),
@@ -400,7 +400,7 @@ impl Core {
             if let Some(State::Blocked(cursor)) =
                 self.watchers.get(&key).map(|watcher| watcher.state)
             {
-                let cursor = cursor - i64::from(mutant::is_on("events-repeated"));
+                let cursor = cursor - i64::from(mutant::is_enabled("events-repeated"));
                 self.set_state(key, State::Unsynced(cursor));
             }
         }
@@ -510,7 +510,7 @@ fn stage(
     let mut cursor = after;
     for (number, response) in responses.iter().enumerate() {
         if !stream.outbox.has_capacity() {
-            if mutant::is_on("overflow-lost") {
+            if mutant::is_enabled("overflow-lost") {
                 return Reached::All;
             }
             return Reached::Only(cursor);

@@ -96,8 +96,8 @@ impl Core {
             match watcher.state {
                 State::Synced => {
                     self.synced -= 1;
-                    // This also removes the stream's other watchers with the same interest.
-                    self.groups.leave_all(&watcher.interest, slot);
+                    // This also removes the stream's other watchers with the same spec.
+                    self.groups.leave_all(&watcher.spec, slot);
                 }
                 State::Unsynced(cursor) => drop(self.unsynced.remove(&(cursor, key))),
                 State::Waiting(start) => drop(self.waiting.remove(&(start, key))),
@@ -128,7 +128,7 @@ impl Core {
         } else {
             None
         };
-        let (Some(interest), None) = (create.interest(), rejection) else {
+        let (Some(spec), None) = (create.spec(), rejection) else {
             let reason = rejection.unwrap_or(WatchRejection::EmptyRange);
             self.notify(slot, -1, store_revision, NoticeKind::Rejected(reason));
             return;
@@ -165,7 +165,7 @@ impl Core {
         let watcher = Watcher {
             stream: slot,
             watch_id,
-            interest: Arc::new(interest),
+            spec: Arc::new(spec),
             caller: create.caller,
             rule: create.rule,
             state,
@@ -210,7 +210,7 @@ impl Core {
                     revision: auth.revision(),
                 },
             };
-            let (key, end) = watcher.interest.range.bounds();
+            let (key, end) = watcher.spec.range.bounds();
             if let Err(error) = auth.authorize(known, Access::Read(key, &end), reader.leases()) {
                 ended.push((watcher.stream, watcher.watch_id, error));
             } else if !satisfies(watcher.rule, &watcher.caller, reader) {

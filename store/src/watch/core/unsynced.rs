@@ -85,7 +85,7 @@ impl Core {
             .collect();
         for &(cursor, key) in &taken {
             if let Some(watcher) = self.watchers.get(&key) {
-                scan.add(&watcher.interest, cursor, key);
+                scan.add(&watcher.spec, cursor, key);
             }
         }
         (scan, taken)

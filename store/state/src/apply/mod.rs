@@ -20,10 +20,11 @@ use crate::lease::{LeaseChange, Leases};
 use crate::mvcc::double_buffer::DoubleBuffer;
 use crate::mvcc::history::ChangeSet;
 use crate::mvcc::index::{Builder, Index};
+use crate::mvcc::pagination_views::EditCounts;
+use crate::mvcc::pagination_views::RetainedViews;
 use crate::mvcc::range::{Interval, Selection, versions};
 use crate::mvcc::reader::{Reader, View};
 use crate::mvcc::response_budget::ResponseBudget;
-use crate::mvcc::retained::{EditCounts, RetainedViews};
 use crate::mvcc::writer::Writer;
 use crate::schema;
 use crate::schema::Family;
@@ -562,7 +563,7 @@ fn read_index(engine: &dyn StateEngine, leases: &Leases) -> Result<(Index, usize
     let mut scratch = Vec::new();
     let mut failure = None;
     engine.scan(
-        Family::Tip,
+        Family::Index,
         &[],
         None,
         &mut |key, stored, _| match schema::decode_index_entry(&mut scratch, key, stored) {

@@ -35,7 +35,7 @@ pub struct Filter<'a> {
 #[derive(Debug)]
 pub enum Item<'a> {
     /// Column family `kv`: one version of a key.
-    Version {
+    Revision {
         /// The operation.
         op: Op,
         /// The sub-revision.
@@ -94,7 +94,7 @@ pub fn summary(engine: &dyn StateEngine) -> Result<Summary, StoreError> {
 /// Counts the live keys.
 pub fn live_keys(engine: &dyn StateEngine) -> Result<u64, StoreError> {
     let mut count = 0;
-    engine.scan_once(Family::Tip, b"", None, &mut |_, _, _| {
+    engine.scan_once(Family::Index, b"", None, &mut |_, _, _| {
         count += 1;
         Step::Next
     })?;
@@ -112,11 +112,13 @@ pub fn items(
     let mut from = Vec::new();
     match family {
         Family::Kv => schema::put_kv_bound(&mut from, filter.prefix),
-        Family::Tip => from.extend_from_slice(filter.prefix),
-        Family::Log => from.extend_from_slice(&schema::log_bound(filter.from_revision.max(0))),
+        Family::Index => from.extend_from_slice(filter.prefix),
+        Family::Changelog => {
+            from.extend_from_slice(&schema::log_bound(filter.from_revision.max(0)))
+        }
         Family::Meta => {}
     }
-    let is_sorted_by_key = matches!(family, Family::Kv | Family::Tip);
+    let is_sorted_by_key = matches!(family, Family::Kv | Family::Index);
     let start = from.clone();
     let mut scratch = Vec::new();
     engine.scan_once(family, &from, None, &mut |key, value, _| {
@@ -126,8 +128,8 @@ pub fn items(
         }
         let should_continue = match family {
             Family::Kv => version(key, value, filter, visit),
-            Family::Tip => live(&mut scratch, key, value, filter, visit),
-            Family::Log => change(key, value, filter, visit),
+            Family::Index => live(&mut scratch, key, value, filter, visit),
+            Family::Changelog => change(key, value, filter, visit),
             Family::Meta => Ok(visit(Item::Meta { name: key, value })),
         };
         let should_continue =
@@ -157,7 +159,7 @@ fn version(
         )));
     }
     Ok(parsed.mod_revision < filter.from_revision
-        || visit(Item::Version {
+        || visit(Item::Revision {
             op,
             sub,
             superseded: parsed.superseded.is_some(),

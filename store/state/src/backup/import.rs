@@ -315,13 +315,13 @@ impl Import<'_> {
         // Watchers can still request the changes from the compacted revision on.
         if main >= self.compacted {
             batch.put(
-                Family::Log,
+                Family::Changelog,
                 |out| schema::put_log_key(out, main, sub),
                 |out| schema::put_log_value(out, op, key),
             );
         }
         if is_deletion {
-            batch.delete(Family::Tip, |out| out.extend_from_slice(key));
+            batch.delete(Family::Index, |out| out.extend_from_slice(key));
         } else {
             let meta = VersionMeta {
                 create_revision: version.create_revision,
@@ -331,7 +331,7 @@ impl Import<'_> {
                 value_len: version.value.len() as u64,
             };
             batch.put(
-                Family::Tip,
+                Family::Index,
                 |out| out.extend_from_slice(key),
                 |out| schema::put_index_entry(out, &meta),
             );
@@ -404,7 +404,7 @@ fn for_each_item(
 fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
     let mut batch = Batch::default();
     batch.delete_range(
-        Family::Log,
+        Family::Changelog,
         |_| {},
         |out| out.extend_from_slice(&schema::log_bound(compacted)),
     );
@@ -450,7 +450,9 @@ fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
             return Err(failure);
         }
         for sub in pruned_changes {
-            batch.delete(Family::Log, |out| schema::put_log_key(out, compacted, sub));
+            batch.delete(Family::Changelog, |out| {
+                schema::put_log_key(out, compacted, sub)
+            });
         }
         engine.write(&batch)?;
         batch.clear();

@@ -164,7 +164,7 @@ impl Members {
         Ok(())
     }
 
-    /// Rejects addresses that another member has.
+    /// Rejects peer URLs that another member has.
     fn check_urls_unused(&self, id: u64, peer_urls: &[String]) -> Result<(), RequestError> {
         let others = self.iter().filter(|member| member.id != id);
         let used = others
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn no_member_is_added_to_an_empty_table_or_twice_or_with_an_address_in_use() {
+    fn no_member_is_added_to_an_empty_table_or_twice_or_with_a_peer_url_in_use() {
         let mut members = Members::default();
         let third = member(3, false);
         assert_eq!(
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn changing_an_address_or_a_name_changes_nothing_else() {
+    fn changing_a_peer_url_or_a_name_changes_nothing_else() {
         let mut members = two();
         members.change(&add(member(3, true))).unwrap();
         assert_eq!(members.change(&publish(3, "three")), Ok(true));

@@ -6,8 +6,13 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
+use super::Batch;
+use super::Edit;
+use super::StateEngine;
+use super::Step;
+use super::Visitor;
 use super::checkpoint::Checkpoint;
-use super::{Batch, Edit, StateEngine, Step, Visitor, image};
+use super::serialized_snapshot;
 use crate::schema;
 use crate::schema::Family;
 use crate::schema::retention::Retention;
@@ -159,7 +164,7 @@ impl StateEngine for MemoryEngine {
         let mut image = Vec::new();
         for family in Family::ALL {
             for (key, value) in &state.flushed[family as usize] {
-                image::put_item(&mut image, family, key, value);
+                serialized_snapshot::put_item(&mut image, family, key, value);
             }
         }
         let meta = state.flushed[Family::Meta as usize].get(schema::META_STATE);

@@ -2,13 +2,13 @@
 
 pub mod checkpoint;
 pub mod dirs;
-pub(crate) mod image;
 pub mod memory;
 pub mod meta;
 #[cfg(not(feature = "rocksdb"))]
 pub mod no_rocks;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub(crate) mod serialized_snapshot;
 
 use std::fmt;
 use std::ops::Range;

@@ -299,7 +299,7 @@ impl StateEngine for RocksEngine {
         items.seek(&from.key);
         // Each iterator over the unsorted memtable of `tip` sorts a copy of it: use few, long iterators.
         let budget = match from.family {
-            Family::Tip => budget.max(MIN_TIP_VERIFY_BYTES),
+            Family::Index => budget.max(MIN_TIP_VERIFY_BYTES),
             _ => budget,
         };
         let mut bytes = 0;
@@ -462,7 +462,7 @@ fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    if matches!(family, Family::Kv | Family::Tip) {
+    if matches!(family, Family::Kv | Family::Index) {
         table.set_bloom_filter(10.0, false);
         table.set_optimize_filters_for_memory(true);
     }
@@ -471,11 +471,11 @@ fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -
     }
     let mut settings = Options::default();
     settings.set_block_based_table_factory(&table);
-    if family == Family::Tip {
+    if family == Family::Index {
         // Written with every put but read only at startup: appending saves 1 us per put over a sorted insert.
         settings.set_memtable_factory(MemtableFactory::Vector);
     }
-    if matches!(family, Family::Kv | Family::Tip) {
+    if matches!(family, Family::Kv | Family::Index) {
         // Runs of deletions slow down every scan over them, so such files are compacted early.
         settings.add_compact_on_deletion_collector_factory(
             DELETIONS_WINDOW,

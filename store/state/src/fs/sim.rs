@@ -69,7 +69,7 @@ struct Faults {
     /// How many more syncs succeed before one fails.
     sync_failure_after: Option<u64>,
     /// How many more mutating operations succeed before the power fails.
-    power_cut_after: Option<u64>,
+    power_loss_after: Option<u64>,
     unreadable: Option<String>,
     capacity: Option<usize>,
 }
@@ -172,7 +172,7 @@ impl SimFs {
     /// Lets `operations` more writes, syncs and changes of names pass; then each fails until
     /// [`SimFs::crash`] or [`SimFs::restart`].
     pub fn cut_power_after(&self, operations: u64) {
-        self.disk.lock().faults.power_cut_after = Some(operations);
+        self.disk.lock().faults.power_loss_after = Some(operations);
     }
 
     /// Makes every read of this file fail; `None` clears the fault.
@@ -277,7 +277,7 @@ impl Disk {
 
     /// Counts a mutating operation, and fails it if the power is off.
     fn change(&mut self) -> io::Result<()> {
-        if let Some(remaining) = &mut self.faults.power_cut_after {
+        if let Some(remaining) = &mut self.faults.power_loss_after {
             if *remaining == 0 {
                 return Err(io::Error::other("the power is off (simulated)"));
             }

@@ -7,7 +7,7 @@
 //! not.
 
 use super::index::Index;
-use super::retained::EditCounts;
+use super::pagination_views::EditCounts;
 use crate::types::record::IndexEntry;
 
 /// One change to the index.

@@ -109,7 +109,7 @@ impl GarbageCollector {
         if progress.is_done {
             let (from, to) = (position.cleared, self.horizon);
             self.batch.delete_range(
-                Family::Log,
+                Family::Changelog,
                 |out| out.extend_from_slice(&schema::log_bound(from)),
                 |out| out.extend_from_slice(&schema::log_bound(to)),
             );
@@ -170,7 +170,7 @@ fn changes(
     schema::put_log_key(&mut from, revision, sub);
     let to = schema::log_bound(horizon);
     let mut failure = None;
-    engine.scan(Family::Log, &from, Some(&to), &mut |key, value, _| {
+    engine.scan(Family::Changelog, &from, Some(&to), &mut |key, value, _| {
         let parsed = schema::log_key(key).and_then(|at| Ok((at, schema::log_value(value)?)));
         match parsed {
             Ok((at, _)) if found.changes == max_changes.max(1) => {

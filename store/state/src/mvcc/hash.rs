@@ -129,9 +129,9 @@ pub(crate) fn all(
     };
     let mut crc = crc32c::crc32c(schema::name(Family::Kv).as_bytes());
     crc = crc32c::crc32c_append(crc, &history.hash.to_be_bytes());
-    crc = crc32c::crc32c_append(crc, schema::name(Family::Tip).as_bytes());
+    crc = crc32c::crc32c_append(crc, schema::name(Family::Index).as_bytes());
     let mut is_complete = true;
-    engine.scan_once(Family::Tip, &[], None, &mut |key, value, _| {
+    engine.scan_once(Family::Index, &[], None, &mut |key, value, _| {
         is_complete = should_continue();
         if !is_complete {
             return Step::Stop;

@@ -148,7 +148,7 @@ fn matching_changes(
     let mut failure = None;
     let from = schema::log_bound(first);
     let to = schema::log_bound(last + 1);
-    engine.scan(Family::Log, &from, Some(&to), &mut |key, value, _| {
+    engine.scan(Family::Changelog, &from, Some(&to), &mut |key, value, _| {
         let parsed = schema::log_key(key).and_then(|key| Ok((key, schema::log_value(value)?)));
         let ((revision, sub), (op, key)) = match parsed {
             Ok(parsed) => parsed,

@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use smallvec::SmallVec;
 
-use crate::mvcc::heads::{Heads, NODE_WIDTH, common_len};
+use super::key_heads::Heads;
+use super::key_heads::NODE_WIDTH;
+use super::key_heads::common_len;
 use crate::mvcc::range::Interval;
 use crate::types::record::IndexEntry;
 

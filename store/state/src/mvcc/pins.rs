@@ -113,7 +113,7 @@ mod tests {
     use super::*;
     use crate::engine::memory::MemoryEngine;
     use crate::mvcc::index::Index;
-    use crate::mvcc::retained::EditCounts;
+    use crate::mvcc::pagination_views::EditCounts;
     use crate::types::response::OperationCounts;
 
     fn view(revision: i64) -> Arc<View> {

@@ -7,8 +7,8 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 
 use super::index::Index;
+use super::pagination_views::RetainedViews;
 use super::response_budget::ResponseBudget;
-use super::retained::RetainedViews;
 use super::sort_by_value::TopK;
 use super::work_budget::WorkBudget;
 use crate::engine::{StateEngine, Step};

@@ -132,7 +132,7 @@ impl Writer<'_> {
                 value_len,
             };
             batch.put(
-                Family::Tip,
+                Family::Index,
                 |out| out.extend_from_slice(key),
                 |out| schema::put_index_entry(out, &meta),
             );
@@ -269,7 +269,7 @@ impl Writer<'_> {
         }
         let record = Record::tombstone(self.scratch, key, self.revision + 1);
         self.batch
-            .delete(Family::Tip, |out| out.extend_from_slice(key));
+            .delete(Family::Index, |out| out.extend_from_slice(key));
         self.leases.move_key(key, prev.meta().lease, 0);
         let sub = sub(self.changes.len());
         let stamp = Stamp {
@@ -392,7 +392,7 @@ fn put_version(batch: &mut Batch, op: Op, stamp: Stamp<'_>, sub: u32, record: &R
         |out| schema::put_stamped_kv_value(out, op, stamp, sub, record),
     );
     batch.put(
-        Family::Log,
+        Family::Changelog,
         |out| schema::put_log_key(out, revision, sub),
         |out| schema::put_log_value(out, op, key),
     );

@@ -45,7 +45,7 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::schema::random::random_revision;
+    use crate::schema::test_data::random_revision;
 
     #[test]
     fn log_items_round_trip_in_the_order_of_revision_and_sub_revision() {

@@ -47,7 +47,8 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::schema::random::{random_key, random_revision};
+    use crate::schema::test_data::random_key;
+    use crate::schema::test_data::random_revision;
 
     #[test]
     fn index_entries_round_trip() {

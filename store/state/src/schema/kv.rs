@@ -205,7 +205,8 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::schema::random::{random_key, random_revision};
+    use crate::schema::test_data::random_key;
+    use crate::schema::test_data::random_revision;
     use crate::types::record::Fields;
 
     /// A plain `kv` key, or that of a version superseded at this sub-revision.

@@ -24,9 +24,9 @@ mod changelog;
 mod index_entry;
 mod kv;
 mod meta;
-#[cfg(test)]
-mod random;
 pub(crate) mod retention;
+#[cfg(test)]
+mod test_data;
 
 pub(crate) use buckets::{
     AuthItem, auth_bounds, auth_item, bucket_prefix, lease, lease_bounds, put_auth_key, put_lease,
@@ -55,24 +55,24 @@ pub enum Family {
     /// All versions of all keys.
     Kv,
     /// The metadata of the latest version of each live key: the persistent form of the index.
-    Tip,
+    Index,
     /// Changes by revision.
-    Log,
+    Changelog,
     /// Metadata of the database.
     Meta,
 }
 
 impl Family {
     /// All column families, in discriminant order.
-    pub const ALL: [Self; 4] = [Self::Kv, Self::Tip, Self::Log, Self::Meta];
+    pub const ALL: [Self; 4] = [Self::Kv, Self::Index, Self::Changelog, Self::Meta];
 }
 
 /// Returns the name of a column family in the engine.
 pub const fn name(family: Family) -> &'static str {
     match family {
         Family::Kv => "kv",
-        Family::Tip => "tip",
-        Family::Log => "log",
+        Family::Index => "tip",
+        Family::Changelog => "log",
         Family::Meta => "meta",
     }
 }

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use rustix::fs::statvfs;
 
+use crate::engine::StateEngine;
 use crate::engine::checkpoint::{Kind, Manifest};
+use crate::engine::dirs;
 use crate::engine::meta::current;
-use crate::engine::{StateEngine, dirs, image};
+use crate::engine::serialized_snapshot;
 use crate::types::error::StoreError;
 use crate::types::snapshot_meta::SnapshotMeta;
 
@@ -260,7 +262,7 @@ impl Receiver {
         let expected = self.manifest.meta;
         let (content, found) = match self.sink {
             Sink::Memory(image) => {
-                let engine = image::read(&image)?;
+                let engine = serialized_snapshot::read(&image)?;
                 let found = current(&*engine)?;
                 (Content::Items(engine), found)
             }

@@ -343,7 +343,7 @@ impl BatchWriter {
         let (held, blocks) = self.writer.blocks();
         let at = self.segment.end - held as u64;
         let file = &*self.segment.file;
-        if mutant::is_on("skip-fsync") {
+        if mutant::is_enabled("skip-fsync") {
             file.write_at(at, blocks)?;
         } else {
             file.write_synced(at, blocks)?;

@@ -3,10 +3,7 @@
 //! The corpus in `tests/corpus` was written by
 //! `cargo test -p holdfast-state --test decoders -- --ignored write_the_corpus`. Run that after a change of a format,
 //! review the diff, and commit it.
-#![allow(
-    clippy::cast_possible_truncation,
-    reason = "the numbers of tests are small"
-)]
+#![allow(clippy::cast_possible_truncation, reason = "test values are small")]
 
 use std::cell::Cell;
 use std::io::Cursor;
@@ -765,10 +762,10 @@ fn write_the_corpus() {
 #[test]
 fn a_database_is_read_back_as_it_was_written() {
     let mut batch = Batch::default();
-    batch.put(Family::Tip, |out| out.push(1), |out| out.push(2));
+    batch.put(Family::Index, |out| out.push(1), |out| out.push(2));
     assert_eq!(
         batch.iter().collect::<Vec<_>>(),
-        [(Family::Tip, Edit::Put(&[1], &[2]))]
+        [(Family::Index, Edit::Put(&[1], &[2]))]
     );
     let engine = MemoryEngine::new();
     engine.write(&batch).unwrap();

@@ -49,24 +49,28 @@ fn stored(engine: &dyn StateEngine, family: Family) -> Vec<Vec<u8>> {
 fn a_range_deletion_removes_its_range_but_no_later_writes() {
     on_each_engine(|backend| {
         let set = |batch: &mut Batch, number: u8| {
-            batch.put(Family::Log, |key| key.push(number), |value| value.push(1));
+            batch.put(
+                Family::Changelog,
+                |key| key.push(number),
+                |value| value.push(1),
+            );
         };
         let mut batch = Batch::default();
         (0..10).for_each(|number| set(&mut batch, number));
         backend.engine().write(&batch).unwrap();
         backend.engine().flush().unwrap();
         batch.clear();
-        batch.delete_range(Family::Log, |from| from.push(2), |to| to.push(7));
+        batch.delete_range(Family::Changelog, |from| from.push(2), |to| to.push(7));
         set(&mut batch, 4);
-        batch.delete_range(Family::Log, |from| from.push(9), |to| to.push(8));
+        batch.delete_range(Family::Changelog, |from| from.push(9), |to| to.push(8));
         backend.engine().write(&batch).unwrap();
         let expected = [0, 1, 4, 7, 8, 9].map(|number| vec![number]);
-        assert_eq!(stored(&*backend.engine(), Family::Log), expected);
+        assert_eq!(stored(&*backend.engine(), Family::Changelog), expected);
         backend.engine().flush().unwrap();
         backend.crash();
-        assert_eq!(stored(&*backend.engine(), Family::Log), expected);
+        assert_eq!(stored(&*backend.engine(), Family::Changelog), expected);
         backend.engine().compact_all().unwrap();
-        assert_eq!(stored(&*backend.engine(), Family::Log), expected);
+        assert_eq!(stored(&*backend.engine(), Family::Changelog), expected);
     });
 }
 
@@ -137,7 +141,7 @@ fn versions(engine: &dyn StateEngine) -> BTreeSet<Version> {
 }
 
 fn log_revisions(engine: &dyn StateEngine) -> BTreeSet<i64> {
-    let stored = stored(engine, Family::Log);
+    let stored = stored(engine, Family::Changelog);
     let revision = |key: &Vec<u8>| schema::log_key(key).unwrap().0;
     stored.iter().map(revision).collect()
 }

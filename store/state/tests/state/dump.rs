@@ -15,7 +15,7 @@ use crate::commands::{apply_one, compact, delete, put, txn};
 
 fn text(item: &Item<'_>) -> String {
     match item {
-        Item::Version {
+        Item::Revision {
             op,
             sub,
             superseded,
@@ -92,11 +92,11 @@ fn the_dump_prints_every_family_in_order() {
         ]
     );
     assert_eq!(
-        lines(&*engine, Family::Tip, &ALL),
+        lines(&*engine, Family::Index, &ALL),
         ["live a at 4 (1)", "live a\\x00b at 3 (0)"]
     );
     assert_eq!(
-        lines(&*engine, Family::Log, &ALL),
+        lines(&*engine, Family::Changelog, &ALL),
         [
             "Put 2.0 a",
             "Put 3.0 a\\x00b",
@@ -120,10 +120,13 @@ fn the_dump_can_be_limited_by_prefix_and_revision() {
     };
     assert_eq!(lines(&*engine, Family::Kv, &filter), ["Put 3.0 a\\x00b = "]);
     assert_eq!(
-        lines(&*engine, Family::Tip, &filter),
+        lines(&*engine, Family::Index, &filter),
         ["live a\\x00b at 3 (0)"]
     );
-    assert_eq!(lines(&*engine, Family::Log, &filter), ["Put 3.0 a\\x00b"]);
+    assert_eq!(
+        lines(&*engine, Family::Changelog, &filter),
+        ["Put 3.0 a\\x00b"]
+    );
     let filter = Filter {
         prefix: b"a",
         from_revision: 4,
@@ -132,9 +135,9 @@ fn the_dump_can_be_limited_by_prefix_and_revision() {
         lines(&*engine, Family::Kv, &filter),
         ["Put 4.1 a = 3", "Delete 4.0 superseded a = "]
     );
-    assert_eq!(lines(&*engine, Family::Tip, &filter), ["live a at 4 (1)"]);
+    assert_eq!(lines(&*engine, Family::Index, &filter), ["live a at 4 (1)"]);
     assert_eq!(
-        lines(&*engine, Family::Log, &filter),
+        lines(&*engine, Family::Changelog, &filter),
         ["Delete 4.0 a", "Put 4.1 a"]
     );
     let mut seen = 0;
@@ -164,8 +167,8 @@ fn the_dump_reports_unreadable_items_and_continues() {
     let mut batch = Batch::default();
     let corruptions = [
         (Family::Kv, &b"no revision"[..], &b"\0\0"[..]),
-        (Family::Tip, b"aa", b"\xff"),
-        (Family::Log, b"short", b""),
+        (Family::Index, b"aa", b"\xff"),
+        (Family::Changelog, b"short", b""),
     ];
     for (family, key, value) in corruptions {
         batch.put(
@@ -187,7 +190,11 @@ fn the_dump_reports_unreadable_items_and_continues() {
         |out| out.extend_from_slice(&stored),
     );
     engine.write(&batch).unwrap();
-    for (family, corrupt, whole) in [(Family::Kv, 2, 6), (Family::Tip, 1, 2), (Family::Log, 1, 6)] {
+    for (family, corrupt, whole) in [
+        (Family::Kv, 2, 6),
+        (Family::Index, 1, 2),
+        (Family::Changelog, 1, 6),
+    ] {
         let lines = lines(&*engine, family, &ALL);
         let is_corrupt = |line: &&String| line.starts_with("corrupt");
         assert_eq!(

@@ -21,7 +21,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::auth::with_users;
 use crate::commands::{apply, compact, delete, put, txn};
-use crate::counting::Counting;
+use crate::counting_engine::Counting;
 use crate::generate::command;
 use crate::model::Model;
 

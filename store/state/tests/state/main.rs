@@ -1,9 +1,6 @@
 //! The state machine as a whole, on both engines.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
-#![allow(
-    clippy::cast_possible_truncation,
-    reason = "the numbers of tests are small"
-)]
+#![allow(clippy::cast_possible_truncation, reason = "test values are small")]
 
 mod alarms;
 mod apply;
@@ -11,20 +8,20 @@ mod auth;
 mod check;
 mod commands;
 mod compaction;
-mod counting;
+mod counting_engine;
 mod dump;
 mod engines;
 mod etcd_files;
-mod faulty;
+mod faulty_engine;
 mod feature_level;
 mod generate;
 mod leases;
 mod members;
 mod model;
-mod pages;
+mod pagination;
 mod random;
 mod range;
 mod read_txn;
 mod repeated_writes;
 mod response_size;
-mod transfer;
+mod snapshot_transfer;

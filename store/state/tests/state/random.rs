@@ -20,7 +20,7 @@ use rand::{Rng, SeedableRng};
 use crate::check::{check_all_revisions, check_changes, check_history, check_range, check_view};
 use crate::commands::entry;
 use crate::engines::{Memory, TestEngine};
-use crate::faulty::{CrashPoint, Faulty};
+use crate::faulty_engine::{CrashPoint, Faulty};
 use crate::generate::{command, range};
 use crate::model::Model;
 

@@ -10,7 +10,7 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{CommandResponse, Options, RequestError, StateMachine};
 
 use crate::commands::{apply, apply_one, compact, delete, op, put, range};
-use crate::counting::Counting;
+use crate::counting_engine::Counting;
 
 /// Keys a (twice) and b, compacted at 3: revisions 2 to 4.
 fn machine() -> StateMachine {

@@ -5,7 +5,7 @@ use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
-use crate::admission::{Admission, forbidden, is_claim, is_pod};
+use crate::admission::{Admission, forbidden, is_pod, is_pvc};
 use crate::meta;
 use crate::options::AdmissionPlugin;
 
@@ -49,7 +49,7 @@ pub(crate) fn validate_update(
     new: &Value,
 ) -> Result<(), Status> {
     let is_resized = (is_pod(resource) && resources(old) != resources(new))
-        || (is_claim(resource) && old["spec"]["resources"] != new["spec"]["resources"]);
+        || (is_pvc(resource) && old["spec"]["resources"] != new["spec"]["resources"]);
     if is_resized && !meta::is_terminating(old) {
         validate(admission, resource, new)?;
     }

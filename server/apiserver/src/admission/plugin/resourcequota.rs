@@ -65,9 +65,9 @@ pub(crate) fn calculate_usage(
 ) -> Result<Value, Status> {
     let snapshot = admission.storage.snapshot();
     let mut seen = BTreeSet::new();
-    let catalog = admission.catalogs.current();
+    let resource_set = admission.resource_sets.current();
     // A resource that is served in two versions is stored only once.
-    let resources = catalog.scheme.all().iter();
+    let resources = resource_set.scheme.all().iter();
     let resources = resources.filter(|resource| {
         resource.namespaced
             && resourcequota::tracks(quota, resource)

@@ -88,7 +88,7 @@ impl Handler {
         let info = &context.info;
         let mut response = response.unwrap_or_else(|error| match error.reason {
             Reason::Forbidden if self.is_page(info) && context.user.is_some() => {
-                self.extension.forbidden_page()
+                self.ui.forbidden_page()
             }
             _ => response::status(&error, negotiation::prefers_protobuf_errors(&info.headers)),
         });
@@ -117,7 +117,7 @@ impl Handler {
                     .is_err_and(|error| error.reason == Reason::Conflict);
             if !needs_recheck || auth.holds(&self.storage) {
                 let is_long_running = context.info.verb == "watch"
-                    || matches!(&context.info.path, Path::Extension(name) if self.extension.is_long_running(name));
+                    || matches!(&context.info.path, Path::Ui(name) if self.ui.is_long_running(name));
                 return match response {
                     Ok(response) if is_long_running => {
                         Ok(self.stream_while_authorized(response, auth, context))
@@ -233,7 +233,7 @@ impl Handler {
 
     /// Returns the attributes with which a request is authorized.
     fn attributes<'a>(&self, info: &'a RequestInfo) -> Attributes<'a> {
-        if matches!(info.path, Path::Extension(_)) || self.is_page(info) {
+        if matches!(info.path, Path::Ui(_)) || self.is_page(info) {
             LIST_EVERYTHING
         } else {
             info.attributes()

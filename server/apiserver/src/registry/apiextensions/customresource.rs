@@ -47,13 +47,14 @@ pub(crate) fn require_crd_unchanged(resource: &ApiResource, txn: &mut Txn) {
     }
 }
 
-/// Runs before a retry. For a CRD, waits for the latest catalog. For a custom resource, fails if its CRD has changed.
+/// Runs before a retry. For a CRD, waits for the latest resource set. For a custom resource, fails if its CRD has
+/// changed.
 pub(crate) async fn check_crd_current(
     registry: &Registry,
     resource: &ApiResource,
 ) -> Result<(), Status> {
-    if strategy_for(resource).requires_latest_catalog() {
-        registry.catalogs.latest(&registry.storage).await?;
+    if strategy_for(resource).requires_latest_resource_set() {
+        registry.resource_sets.latest(&registry.storage).await?;
     }
     let Some(crd_info) = &resource.custom else {
         return Ok(());

@@ -14,7 +14,7 @@ use crate::storage::Txn;
 pub(crate) struct CrdStrategy;
 
 impl Strategy for CrdStrategy {
-    fn requires_latest_catalog(&self) -> bool {
+    fn requires_latest_resource_set(&self) -> bool {
         true
     }
 
@@ -49,10 +49,10 @@ impl Strategy for CrdStrategy {
 /// Updates the status of a CRD. Which names are accepted depends on the other CRDs of its group. Returns the revision
 /// at which those were read.
 pub(crate) fn update_status(registry: &Registry, crd: &mut Value) -> i64 {
-    let (catalog, revision) = registry.catalogs.current_with_revision();
+    let (resource_set, revision) = registry.resource_sets.current_with_revision();
     let name = meta::field(crd, "name").to_owned();
     let group = crd["spec"]["group"].clone();
-    let others = catalog.crds.iter();
+    let others = resource_set.crds.iter();
     let others = others.filter(|other| {
         other["spec"]["group"] == group && other["metadata"]["name"] != name.as_str()
     });

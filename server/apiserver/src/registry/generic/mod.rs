@@ -179,7 +179,7 @@ impl Registry {
         .await
     }
 
-    /// Executes a mutation. The first attempt uses the local snapshot, which may be stale; if it writes, the
+    /// Executes a mutation. The first attempt uses the local replica, which may be stale; if it writes, the
     /// transaction detects that. Any other result is returned only after this member has caught up with the leader.
     pub(crate) async fn write(
         &self,

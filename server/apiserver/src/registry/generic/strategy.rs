@@ -23,8 +23,8 @@ pub(crate) trait Strategy: Sync {
         resource.ttl > 0
     }
 
-    /// Returns whether a write must wait for the latest catalog before it is retried.
-    fn requires_latest_catalog(&self) -> bool {
+    /// Returns whether a write must wait for the latest resource set before it is retried.
+    fn requires_latest_resource_set(&self) -> bool {
         false
     }
 

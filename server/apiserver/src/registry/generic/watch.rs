@@ -22,7 +22,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::get;
 use super::get::Freshness;
-use crate::discovery::Catalog;
+use crate::discovery::ResourceSet;
 use crate::flowcontrol::{BudgetPermit, ResponseBudget, STREAMED_RESPONSE_CHARGE};
 use crate::registry::{Registry, strategy_for};
 use crate::request::Request;
@@ -125,8 +125,8 @@ struct Watch {
     encoder: Option<ObjectEncoder>,
     has_columns: bool,
     allows_bookmarks: bool,
-    /// For custom resources: receives each new catalog.
-    catalog_updates: Option<watch::Receiver<Arc<Catalog>>>,
+    /// For custom resources: receives each new resource set.
+    resource_set_updates: Option<watch::Receiver<Arc<ResourceSet>>>,
 }
 
 impl Registry {
@@ -258,8 +258,8 @@ impl Registry {
             encoder,
             has_columns: true,
             allows_bookmarks: query.is_true("allowWatchBookmarks"),
-            catalog_updates: request.resource.custom.is_some().then(|| {
-                let mut changes = self.catalogs.subscribe();
+            resource_set_updates: request.resource.custom.is_some().then(|| {
+                let mut changes = self.resource_sets.subscribe();
                 // The CRD may have changed since the resource was looked up.
                 changes.mark_changed();
                 changes
@@ -405,7 +405,7 @@ impl Watch {
     async fn poll_source(&mut self) {
         let response = tokio::select! {
             biased;
-            () = crd_changed(&mut self.catalog_updates, &self.resource) => {
+            () = crd_changed(&mut self.resource_set_updates, &self.resource) => {
                 // Clients reconnect, and are served according to the new CRD.
                 self.is_done = true;
                 return;
@@ -660,23 +660,23 @@ impl Watch {
 
 /// Completes when the CRD of a custom resource changes. Never completes for built-in resources.
 async fn crd_changed(
-    catalog_updates: &mut Option<watch::Receiver<Arc<Catalog>>>,
+    resource_set_updates: &mut Option<watch::Receiver<Arc<ResourceSet>>>,
     resource: &ApiResource,
 ) {
-    let (Some(catalog_updates), Some(crd)) = (catalog_updates, &resource.custom) else {
+    let (Some(resource_set_updates), Some(crd)) = (resource_set_updates, &resource.custom) else {
         return std::future::pending().await;
     };
-    let is_changed = |catalog: &Arc<Catalog>| {
+    let is_changed = |resource_set: &Arc<ResourceSet>| {
         let found =
-            catalog
+            resource_set
                 .scheme
                 .find_resource(&resource.group, &resource.version, &resource.plural);
         let found = found.and_then(|resource| resource.custom.as_ref());
         found.is_none_or(|found| found.revision > crd.revision)
     };
     // The channel closes only on shutdown.
-    while catalog_updates.changed().await.is_ok() {
-        if is_changed(&catalog_updates.borrow_and_update()) {
+    while resource_set_updates.changed().await.is_ok() {
+        if is_changed(&resource_set_updates.borrow_and_update()) {
             return;
         }
     }

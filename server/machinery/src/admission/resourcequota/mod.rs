@@ -80,7 +80,7 @@ enum Evaluator<'a> {
     Ignored,
     Pods,
     Services,
-    VolumeClaims,
+    PersistentVolumeClaims,
     ResourceClaims,
     /// Counts only the number of objects.
     ObjectCount(&'a ApiResource),
@@ -96,7 +96,7 @@ impl<'a> Evaluator<'a> {
             ("" | "events.k8s.io", "events") => Self::Ignored,
             ("", "pods") => Self::Pods,
             ("", "services") => Self::Services,
-            ("", "persistentvolumeclaims") => Self::VolumeClaims,
+            ("", "persistentvolumeclaims") => Self::PersistentVolumeClaims,
             ("resource.k8s.io", "resourceclaims") => Self::ResourceClaims,
             _ => Self::ObjectCount(resource),
         }
@@ -115,7 +115,7 @@ impl<'a> Evaluator<'a> {
                     })
             }
             Self::Services => SERVICE_RESOURCES.contains(&name),
-            Self::VolumeClaims => {
+            Self::PersistentVolumeClaims => {
                 let class_resource = name.split_once(STORAGE_CLASS_INFIX).map(|(_, rest)| rest);
                 name == "count/persistentvolumeclaims"
                     || PVC_RESOURCES.contains(&name)
@@ -124,7 +124,9 @@ impl<'a> Evaluator<'a> {
             Self::ResourceClaims => {
                 name == "count/resourceclaims.resource.k8s.io" || name.ends_with(DEVICES_SUFFIX)
             }
-            Self::ObjectCount(kind) => name == object_count_name(kind) || alias(kind) == Some(name),
+            Self::ObjectCount(resource) => {
+                name == object_count_name(resource) || alias(resource) == Some(name)
+            }
         }
     }
 }
@@ -158,7 +160,7 @@ pub fn usage(resource: &ApiResource, object: &Value) -> BTreeMap<String, Quantit
         Evaluator::Ignored => ResourceList::new(),
         Evaluator::Pods => pod_usage(object),
         Evaluator::Services => service_usage(object),
-        Evaluator::VolumeClaims => claim_usage(object),
+        Evaluator::PersistentVolumeClaims => pvc_usage(object),
         Evaluator::ResourceClaims => device_usage(object),
         Evaluator::ObjectCount(resource) => {
             let names = [
@@ -236,7 +238,7 @@ fn service_usage(service: &Value) -> ResourceList {
         .collect()
 }
 
-fn claim_usage(claim: &Value) -> ResourceList {
+fn pvc_usage(claim: &Value) -> ResourceList {
     let spec = &claim["spec"];
     let one = || Quantity::from_units(1);
     let mut usage = ResourceList::from([
@@ -308,7 +310,7 @@ fn device_usage(claim: &Value) -> ResourceList {
     usage
 }
 
-/// Returns the resource names in a quota that objects of `kind` can contribute to.
+/// Returns the resource names in a quota that objects of `resource` can contribute to.
 fn matching_resources<'a>(
     quota: &'a Value,
     resource: &'a ApiResource,
@@ -319,7 +321,7 @@ fn matching_resources<'a>(
     names.filter(move |name| evaluator.matches_resource(name))
 }
 
-/// Returns whether a quota tracks objects of `kind`. Considers only resource names, not scopes.
+/// Returns whether a quota tracks objects of `resource`. Considers only resource names, not scopes.
 pub fn tracks(quota: &Value, resource: &ApiResource) -> bool {
     matching_resources(quota, resource).next().is_some()
 }
@@ -334,7 +336,7 @@ fn is_in_scopes(quota: &Value, resource: &ApiResource, object: &Value) -> bool {
     let evaluator = Evaluator::new(resource);
     let is_in = |scope: &str, operator: &str, values: &Value| match evaluator {
         Evaluator::Pods => is_pod_in_scope(object, scope, operator, values),
-        Evaluator::VolumeClaims if scope == "VolumeAttributesClass" => {
+        Evaluator::PersistentVolumeClaims if scope == "VolumeAttributesClass" => {
             let classes = attribute_classes(object);
             match operator {
                 "Exists" => !classes.is_empty(),
@@ -539,7 +541,7 @@ fn may_increase_usage(
             is_terminating(old) != is_terminating(new)
                 || usage(resource, old) != usage(resource, new)
         }
-        Evaluator::Services | Evaluator::VolumeClaims | Evaluator::ResourceClaims => true,
+        Evaluator::Services | Evaluator::PersistentVolumeClaims | Evaluator::ResourceClaims => true,
     }
 }
 
@@ -597,7 +599,7 @@ pub fn calculate_status<'a>(
     let known = [
         Evaluator::Pods,
         Evaluator::Services,
-        Evaluator::VolumeClaims,
+        Evaluator::PersistentVolumeClaims,
         Evaluator::ResourceClaims,
     ];
     let is_known = |name: &str| {
@@ -609,10 +611,10 @@ pub fn calculate_status<'a>(
     };
     let names = hard.keys().filter(|name| is_known(name));
     let mut used: ResourceList = names.map(|name| (name.clone(), Quantity::ZERO)).collect();
-    for (kind, object) in objects {
+    for (resource, object) in objects {
         let object = object.borrow();
-        if matches(quota, kind, object) {
-            let mut usage = usage(kind, object);
+        if matches(quota, resource, object) {
+            let mut usage = usage(resource, object);
             usage.retain(|name, _| used.contains_key(name));
             list::add(&mut used, &usage);
         }

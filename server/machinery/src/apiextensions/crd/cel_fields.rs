@@ -24,34 +24,34 @@ fn check_rule(schema: &Node<'_>, rule: &Node<'_>, errs: &mut ErrorList) {
     let [expression, message, computed, path] =
         ["rule", "message", "messageExpression", "fieldPath"]
             .map(|keyword| rule.str_value(keyword));
-    let place = |keyword| rule.at(keyword).place();
+    let field_path = |keyword| rule.at(keyword).field_path();
     if expression.trim().is_empty() {
-        errs.required(&place("rule"), "rule is not specified");
+        errs.required(&field_path("rule"), "rule is not specified");
     } else if !message.is_empty() && message.trim().is_empty() {
-        errs.invalid(&place("message"), "must be non-empty if specified");
+        errs.invalid(&field_path("message"), "must be non-empty if specified");
     } else if message.trim().contains(LINE_BREAKS) {
-        errs.invalid(&place("message"), "must not contain line breaks");
+        errs.invalid(&field_path("message"), "must not contain line breaks");
     } else if expression.trim().contains(LINE_BREAKS) && message.is_empty() {
         let detail = "message must be specified if rule contains line breaks";
-        errs.required(&place("message"), detail);
+        errs.required(&field_path("message"), detail);
     }
     if !computed.is_empty() && computed.trim().is_empty() {
         let detail = "messageExpression must be non-empty if specified";
-        errs.required(&place("messageExpression"), detail);
+        errs.required(&field_path("messageExpression"), detail);
     }
     if rule.has("reason") && !REASONS.contains(&rule.str_value("reason")) {
-        errs.unsupported(&place("reason"), &REASONS);
+        errs.unsupported(&field_path("reason"), &REASONS);
     }
     if path.is_empty() {
         return;
     }
     if path.trim().is_empty() {
-        errs.invalid(&place("fieldPath"), "must be non-empty if specified");
+        errs.invalid(&field_path("fieldPath"), "must be non-empty if specified");
     }
     if path.contains(LINE_BREAKS) {
-        errs.invalid(&place("fieldPath"), "must not contain line breaks");
+        errs.invalid(&field_path("fieldPath"), "must not contain line breaks");
     }
     if field_path::find(schema.value, path, true).is_err() {
-        errs.invalid(&place("fieldPath"), "must be a valid path");
+        errs.invalid(&field_path("fieldPath"), "must be a valid path");
     }
 }

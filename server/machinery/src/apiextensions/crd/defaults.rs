@@ -16,7 +16,7 @@ pub(super) fn check(schema: &Node<'_>, reject_unknown: bool, errs: &mut ErrorLis
     if default.is_set() {
         let (has_unknown, errors) = validate_default_value(schema.value, default.value);
         if has_unknown && reject_unknown {
-            errs.invalid(&default.place(), "must not have unknown fields");
+            errs.invalid(&default.field_path(), "must not have unknown fields");
         }
         let path = default.path();
         errs.add_all(errors.into_iter().map(|mut error| {

@@ -74,7 +74,8 @@ impl<'a> Iterator for Tokens<'a> {
 impl Tokens<'_> {
     fn quoted(&self) -> usize {
         let bytes = self.rest.as_bytes();
-        let is_end = |place: &usize| bytes[*place] == b'\'' && bytes[*place - 1] != b'\\';
+        let is_end =
+            |field_path: &usize| bytes[*field_path] == b'\'' && bytes[*field_path - 1] != b'\\';
         let end = (1..bytes.len()).find(is_end);
         end.map_or(bytes.len(), |end| end + 1)
     }

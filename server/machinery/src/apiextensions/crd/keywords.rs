@@ -55,7 +55,7 @@ fn check_node(
         let is_restricted = additional.value.is_object() || *additional.value == json!(false);
         if node.has_non_empty("properties") && is_restricted {
             errs.forbidden(
-                &additional.place(),
+                &additional.field_path(),
                 "additionalProperties and properties are mutual exclusive",
             );
         }
@@ -119,13 +119,13 @@ fn check_keywords(
 ) {
     let name = node.str_value("type");
     if options.types && !name.is_empty() && !TYPES.contains(&name) {
-        errs.unsupported(&node.at("type").place(), &TYPES);
+        errs.unsupported(&node.at("type").field_path(), &TYPES);
     }
     if let Some((message, name)) = context.no_defaults
         && node.has("default")
     {
         let detail = format!("must not be set {message}{name}");
-        errs.forbidden(&node.at("default").place(), detail);
+        errs.forbidden(&node.at("default").field_path(), detail);
     }
     for (keyword, is_set) in [
         ("id", node.has_non_empty("id")),
@@ -137,14 +137,14 @@ fn check_keywords(
     ] {
         if is_set {
             errs.forbidden(
-                &node.at(keyword).place(),
+                &node.at(keyword).field_path(),
                 format!("{keyword} is not supported"),
             );
         }
     }
     if name == "null" {
         let detail = "type cannot be set to null, use nullable as an alternative";
-        errs.forbidden(&node.at("type").place(), detail);
+        errs.forbidden(&node.at("type").field_path(), detail);
     }
     if node
         .get("items")
@@ -152,23 +152,23 @@ fn check_keywords(
         .is_some_and(|items| !items.is_empty())
     {
         let detail = "items must be a schema object and not an array";
-        errs.forbidden(&node.at("items").place(), detail);
+        errs.forbidden(&node.at("items").field_path(), detail);
     }
     if context.is_meta && node.is_true("x-kubernetes-embedded-resource") {
-        let place = node.at("x-kubernetes-embedded-resource").place();
-        errs.forbidden(&place, "must not be used inside of resource meta");
+        let field_path = node.at("x-kubernetes-embedded-resource").field_path();
+        errs.forbidden(&field_path, "must not be used inside of resource meta");
     }
     if node.is_true("uniqueItems") {
         let detail =
             "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
-        errs.forbidden(&node.at("uniqueItems").place(), detail);
+        errs.forbidden(&node.at("uniqueItems").field_path(), detail);
     }
 }
 
 fn check_preserve_unknown_fields(node: &Node<'_>, errs: &mut ErrorList) {
     let open = node.at("x-kubernetes-preserve-unknown-fields");
     if *open.value == json!(false) {
-        errs.invalid(&open.place(), "must be true or undefined");
+        errs.invalid(&open.field_path(), "must be true or undefined");
     }
 }
 
@@ -183,16 +183,16 @@ fn check_map(node: &Node<'_>, errs: &mut ErrorList) {
         errs,
     );
     if !["atomic", "granular"].contains(&node.str_value(MAP_TYPE)) {
-        errs.unsupported(&node.at(MAP_TYPE).place(), &["atomic", "granular"]);
+        errs.unsupported(&node.at(MAP_TYPE).field_path(), &["atomic", "granular"]);
     }
 }
 
 fn require_type(node: &Node<'_>, expected: &str, detail: &str, errs: &mut ErrorList) -> bool {
-    let place = || node.at("type").place();
+    let field_path = || node.at("type").field_path();
     match node.str_value("type") {
         name if name == expected => return true,
-        "" => errs.required(&place(), detail),
-        _ => errs.invalid(&place(), detail),
+        "" => errs.required(&field_path(), detail),
+        _ => errs.invalid(&field_path(), detail),
     }
     false
 }
@@ -211,17 +211,17 @@ fn check_list(node: &Node<'_>, options: &ValidationOptions<'_>, errs: &mut Error
             };
             let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
             let shown = items.get(LIST_TYPE).clone();
-            errs.invalid_value(&items.at(keyword).place(), shown, detail);
+            errs.invalid_value(&items.at(keyword).field_path(), shown, detail);
         }
         if !["atomic", "set", "map"].contains(&name) {
-            errs.unsupported(&list.place(), &["atomic", "set", "map"]);
+            errs.unsupported(&list.field_path(), &["atomic", "set", "map"]);
         }
     }
     if node.has_non_empty(KEYS) && name != "map" {
         let detail = "must be map if x-kubernetes-list-map-keys is non-empty";
         match list.is_set() {
-            true => errs.invalid(&list.place(), detail),
-            false => errs.required(&list.place(), detail),
+            true => errs.invalid(&list.field_path(), detail),
+            false => errs.required(&list.field_path(), detail),
         }
     }
     if name == "map" {
@@ -245,28 +245,28 @@ fn check_map_list(node: &Node<'_>, items: &Node<'_>, errs: &mut ErrorList) {
     let keys = node.at(KEYS);
     if !node.has_non_empty(KEYS) {
         errs.required(
-            &keys.place(),
+            &keys.field_path(),
             "must not be empty if x-kubernetes-list-type is map",
         );
     }
     match items.value {
         Value::Null => {
             errs.required(
-                &items.place(),
+                &items.field_path(),
                 "must have a schema if x-kubernetes-list-type is map",
             );
             return;
         }
         Value::Array(_) => {
             let detail = "must only have a single schema if x-kubernetes-list-type is map";
-            errs.invalid(&items.place(), detail);
+            errs.invalid(&items.field_path(), detail);
             return;
         }
         _ => {}
     }
     if items.str_value("type") != "object" {
         let detail = "must be object if parent array's x-kubernetes-list-type is map";
-        errs.invalid_str(&items.at("type").place(), detail);
+        errs.invalid_str(&items.at("type").field_path(), detail);
         return;
     }
     let properties = items.at("properties");
@@ -281,15 +281,15 @@ fn check_map_list(node: &Node<'_>, items: &Node<'_>, errs: &mut ErrorList) {
         let property = properties.key(key);
         if !property.is_set() {
             errs.invalid(
-                &keys.place(),
+                &keys.field_path(),
                 "entries must all be names of item properties",
             );
         } else if ["array", "object"].contains(&property.str_value("type")) {
             let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
-            errs.invalid_value(&property.at("type").place(), json!("object"), detail);
+            errs.invalid_value(&property.at("type").field_path(), json!("object"), detail);
         }
         if !seen.insert(key) {
-            errs.invalid(&keys.place(), "must not contain duplicate entries");
+            errs.invalid(&keys.field_path(), "must not contain duplicate entries");
         }
     }
 }
@@ -302,7 +302,7 @@ fn check_keys(node: &Node<'_>, errs: &mut ErrorList) {
     }
     if items.is_true("nullable") {
         let detail = format!("cannot be nullable when x-kubernetes-list-type is {name}");
-        errs.forbidden(&items.at("nullable").place(), detail);
+        errs.forbidden(&items.at("nullable").field_path(), detail);
     }
     if name == "set" {
         return;
@@ -323,11 +323,11 @@ fn check_keys(node: &Node<'_>, errs: &mut ErrorList) {
         if !is_required && !property.has("default") {
             let detail = "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required \
                           property";
-            errs.required(&property.at("default").place(), detail);
+            errs.required(&property.at("default").field_path(), detail);
         }
         if property.is_true("nullable") {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
-            errs.forbidden(&property.at("nullable").place(), detail);
+            errs.forbidden(&property.at("nullable").field_path(), detail);
         }
     }
 }

@@ -203,8 +203,8 @@ fn check_versions(versions: &Field<'_>, errs: &mut ErrorList) {
     let first = names.first().filter(|name| !name.is_empty());
     let errors = first.map(|name| name_errors(NameRule::ServiceLabel, name));
     if let (Some(name), Some(errors)) = (first, errors.filter(|errors| !errors.is_empty())) {
-        let place = versions.with_path(versions.path.trim_end_matches('s'));
-        errs.invalid_value(&place, json!(name), errors.join(","));
+        let field_path = versions.with_path(versions.path.trim_end_matches('s'));
+        errs.invalid_value(&field_path, json!(name), errors.join(","));
     }
 }
 
@@ -232,22 +232,22 @@ impl Checker<'_> {
         version::check_selectable_fields(fields, name, self.options, errs);
     }
 
-    fn check_schema(&self, place: &Field<'_>, has_status: bool, errs: &mut ErrorList) {
-        if !place.is_set() {
+    fn check_schema(&self, field_path: &Field<'_>, has_status: bool, errs: &mut ErrorList) {
+        if !field_path.is_set() {
             return;
         }
         let previous = errs.len();
         if has_status {
-            check_root(place, errs);
+            check_root(field_path, errs);
         }
-        let schema = Node::new(&place.path, place.value);
+        let schema = Node::new(&field_path.path, field_path.value);
         if schema.is_true("nullable") {
             errs.forbidden(
-                &schema.at("nullable").place(),
+                &schema.at("nullable").field_path(),
                 "nullable cannot be true at the root",
             );
         }
-        let unsupported = structural::unsupported(place.value);
+        let unsupported = structural::unsupported(field_path.value);
         if self.requires_structural && unsupported.is_none() {
             let seen = errs.len();
             structural::check(&schema, errs);
@@ -260,7 +260,7 @@ impl Checker<'_> {
             && self.requires_structural
             && errs.len() == previous
         {
-            errs.invalid_value(place, json!(""), message);
+            errs.invalid_value(field_path, json!(""), message);
         }
         if errs.len() == previous && !errs.is_full() {
             cel_compilation::check(&schema, &self.options.old_schemas, errs);
@@ -301,7 +301,7 @@ const ROOT_KEYWORDS: [(&str, &str); 22] = [
 /// only use keywords that this does not bypass.
 fn check_root(schema: &Field<'_>, errs: &mut ErrorList) {
     let node = Node::new(&schema.path, schema.value);
-    let mut message = schema.value.as_object().into_iter().flatten();
+    let mut keywords = schema.value.as_object().into_iter().flatten();
     let is_disallowed = |keyword: &str, value: &Value| {
         let is_specified = node.has_non_empty(keyword) && *value != json!(false);
         is_specified && !ROOT_KEYWORDS.iter().any(|(seen, _)| *seen == keyword)
@@ -315,7 +315,7 @@ fn check_root(schema: &Field<'_>, errs: &mut ErrorList) {
     {
         let detail = "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
         errs.invalid(&schema.at("type"), detail);
-    } else if message.any(|(keyword, value)| is_disallowed(keyword, value)) {
+    } else if keywords.any(|(keyword, value)| is_disallowed(keyword, value)) {
         let seen = ROOT_KEYWORDS.map(|(_, name)| name).join(" ");
         let detail = format!(
             "only [{seen}] fields are allowed at the root of the schema if the status subresource is enabled"

@@ -134,7 +134,7 @@ impl<'a> Node<'a> {
     }
 
     /// Converts the node to a [`Field`], for reporting an error.
-    pub(super) fn place(&self) -> Field<'a> {
+    pub(super) fn field_path(&self) -> Field<'a> {
         Field {
             path: self.path(),
             value: self.value,

@@ -84,7 +84,7 @@ pub(super) fn is_structural(schema: &Value) -> bool {
 fn check_node(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
     let (items, properties) = (node.at("items"), node.at("properties"));
     if node.str_value("type") == "array" && !items.is_set() {
-        errs.required(&items.place(), "must be specified");
+        errs.required(&items.field_path(), "must be specified");
     }
     if items.is_set() {
         check_node(&items, Level::Item, errs);
@@ -94,7 +94,7 @@ fn check_node(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
     }
     let additional = node.at("additionalProperties");
     if additional.is_set() && level == Level::Root {
-        errs.forbidden(&additional.place(), "must not be used at the root");
+        errs.forbidden(&additional.field_path(), "must not be used at the root");
     }
     if additional.value.is_object() {
         check_node(&additional, Level::Field, errs);
@@ -115,7 +115,7 @@ fn check_extensions(node: &Node<'_>, errs: &mut ErrorList) {
     ] {
         if node.is_true(keyword) {
             let detail = "must be false if x-kubernetes-int-or-string is true";
-            errs.invalid(&node.at(keyword).place(), detail);
+            errs.invalid(&node.at(keyword).field_path(), detail);
         }
     }
 }
@@ -128,8 +128,8 @@ fn check_type(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
     if is_embedded && name != "object" {
         let detail = "must be object if x-kubernetes-embedded-resource is true";
         match name {
-            "" => errs.required(&type_node.place(), detail),
-            _ => errs.invalid(&type_node.place(), detail),
+            "" => errs.required(&type_node.field_path(), detail),
+            _ => errs.invalid(&type_node.field_path(), detail),
         }
     } else if name.is_empty() && !may_be_missing {
         let detail = match level {
@@ -137,14 +137,14 @@ fn check_type(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
             Level::Item => "must not be empty for specified array items",
             Level::Field => "must not be empty for specified object fields",
         };
-        errs.required(&type_node.place(), detail);
+        errs.required(&type_node.field_path(), detail);
     }
     if is_embedded && node.has("additionalProperties") {
         let detail = "must not be used if x-kubernetes-embedded-resource is set";
-        errs.forbidden(&node.at("additionalProperties").place(), detail);
+        errs.forbidden(&node.at("additionalProperties").field_path(), detail);
     }
     if level == Level::Root && !name.is_empty() && name != "object" {
-        errs.invalid(&type_node.place(), "must be object at the root");
+        errs.invalid(&type_node.field_path(), "must be object at the root");
     }
 }
 
@@ -156,31 +156,31 @@ fn check_object(node: &Node<'_>, level: Level, errs: &mut ErrorList) {
     for name in ["kind", "apiVersion"] {
         let property = properties.key(name);
         if is_resource && property.is_set() && property.str_value("type") != "string" {
-            errs.invalid_str(&property.at("type").place(), "must be string");
+            errs.invalid_str(&property.at("type").field_path(), "must be string");
         }
     }
     let metadata = properties.key("metadata");
     if metadata.is_set() {
         if is_resource && metadata.str_value("type") != "object" {
-            errs.invalid_str(&metadata.at("type").place(), "must be object");
+            errs.invalid_str(&metadata.at("type").field_path(), "must be object");
         }
         if level == Level::Root && !has_only_names(&metadata) {
             let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
-            errs.forbidden(&metadata.place(), detail);
+            errs.forbidden(&metadata.field_path(), detail);
         }
     }
     let preserves_unknown = node.is_true("x-kubernetes-preserve-unknown-fields");
     if is_embedded && !preserves_unknown && !node.has_non_empty("properties") {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
                       x-kubernetes-preserve-unknown-fields";
-        errs.required(&properties.place(), detail);
+        errs.required(&properties.field_path(), detail);
     }
 }
 
 /// Returns whether the schema of `metadata` only constrains `name` and `generateName`.
 fn has_only_names(metadata: &Node<'_>) -> bool {
-    let mut message = metadata.value.as_object().into_iter().flatten();
-    message.all(|(keyword, value)| match keyword.as_str() {
+    let mut keywords = metadata.value.as_object().into_iter().flatten();
+    keywords.all(|(keyword, value)| match keyword.as_str() {
         "type" | "default" => true,
         "properties" => {
             let mut names = value.as_object().into_iter().flat_map(|map| map.keys());

@@ -80,7 +80,7 @@ pub(super) fn check(node: &Node<'_>, int_or_string: IntOrString, errs: &mut Erro
     }
     if let Some(error_message) = regexp::syntax_error(node.str_value("pattern")) {
         let detail = format!("must be a valid regular expression, but isn't: {error_message}");
-        errs.invalid(&node.at("pattern").place(), detail);
+        errs.invalid(&node.at("pattern").field_path(), detail);
     }
 }
 
@@ -97,21 +97,24 @@ fn check_nested(node: &Node<'_>, int_or_string: IntOrString, errs: &mut ErrorLis
             _ => node.has_non_empty(keyword) && *node.get(keyword) != Value::Bool(false),
         };
         if is_specified {
-            errs.forbidden(&node.at(keyword).place(), detail);
+            errs.forbidden(&node.at(keyword).field_path(), detail);
         }
     }
     let additional = node.at("additionalProperties");
     if additional.is_set() && *additional.value != Value::Bool(false) {
-        errs.forbidden(&additional.place(), "must be undefined to be structural");
+        errs.forbidden(
+            &additional.field_path(),
+            "must be undefined to be structural",
+        );
     }
     if node.has_non_empty("x-kubernetes-validations") {
         let rules = node.at("x-kubernetes-validations");
-        errs.forbidden(&rules.place(), "must be empty to be structural");
+        errs.forbidden(&rules.field_path(), "must be empty to be structural");
     }
     let metadata = properties.key("metadata");
     if metadata.is_set() {
         errs.forbidden(
-            &metadata.place(),
+            &metadata.field_path(),
             "must not be specified in a nested context",
         );
     }
@@ -137,7 +140,7 @@ fn check_validations_complete(validation: &Node<'_>, defined: &Node<'_>, errs: &
 fn check_nested_complete(validation: &Node<'_>, defined: &Node<'_>, errs: &mut ErrorList) {
     if !defined.is_set() {
         let detail = format!("because it is defined in {}", validation.path());
-        return errs.required(&defined.place(), &detail);
+        return errs.required(&defined.field_path(), &detail);
     }
     check_validations_complete(validation, defined, errs);
     let items = validation.at("items");

@@ -7,31 +7,31 @@ use crate::apiextensions::{CrdInfo, LazySchema};
 
 /// Returns the built-in resources plus a custom resource with one selectable field.
 fn with(schema: &Value) -> Scheme {
-    let mut kind = ApiResource::clone(
+    let mut resource = ApiResource::clone(
         Scheme::builtin()
             .find_resource("apps", "v1", "deployments")
             .unwrap(),
     );
-    kind.group = "stable.example.com".to_owned();
-    kind.kind = "CronTab".to_owned();
-    kind.plural = "crontabs".to_owned();
-    kind.schema = None;
-    kind.selectable = vec!["spec.color".to_owned()];
-    kind.custom = Some(Arc::new(CrdInfo {
+    resource.group = "stable.example.com".to_owned();
+    resource.kind = "CronTab".to_owned();
+    resource.plural = "crontabs".to_owned();
+    resource.schema = None;
+    resource.selectable = vec!["spec.color".to_owned()];
+    resource.custom = Some(Arc::new(CrdInfo {
         schema: LazySchema::new(schema),
         ..CrdInfo::default()
     }));
-    Scheme::builtin().with_custom_resources([Arc::new(kind)])
+    Scheme::builtin().with_custom_resources([Arc::new(resource)])
 }
 
 const NAME: &str = "apis/stable.example.com/v1";
 
 /// Returns the object's definition in v3 and v2.
 fn published(schema: &Value) -> [Value; 2] {
-    let kinds = with(schema);
+    let scheme = with(schema);
     let name = "com.example.stable.v1.CronTab";
-    let new = document(&kinds, NAME).unwrap();
-    let old = v2_json(&kinds);
+    let new = document(&scheme, NAME).unwrap();
+    let old = v2_json(&scheme);
     [
         new["components"]["schemas"][name].clone(),
         old["definitions"][name].clone(),
@@ -41,12 +41,12 @@ fn published(schema: &Value) -> [Value; 2] {
 #[test]
 fn custom_resources_are_published() {
     let schema = json!({ "type": "object", "properties": { "spec": { "type": "object" } } });
-    let kinds = with(&schema);
-    assert_eq!(names(&kinds).last().unwrap(), NAME);
-    let document = document(&kinds, NAME).unwrap();
+    let scheme = with(&schema);
+    assert_eq!(names(&scheme).last().unwrap(), NAME);
+    let document = document(&scheme, NAME).unwrap();
     assert_eq!(document["info"]["title"], "Kubernetes CRD Swagger");
     assert_eq!(
-        documents(&kinds).pop().unwrap(),
+        documents(&scheme).pop().unwrap(),
         (NAME.to_owned(), document.clone())
     );
     let schemas = &document["components"]["schemas"];

@@ -30,14 +30,14 @@ fn parameter_names(operation: &Value) -> Vec<&str> {
 
 #[test]
 fn there_is_a_document_for_each_group_version() {
-    let kinds = Scheme::builtin();
-    let names = names(kinds);
+    let scheme = Scheme::builtin();
+    let names = names(scheme);
     assert_eq!(names[0], "api/v1");
     assert!(names.contains(&"apis/apps/v1".to_owned()));
     let unique: HashSet<&String> = names.iter().collect();
     assert_eq!(unique.len(), names.len());
-    assert!(document(kinds, "apis/apps/v2").is_none());
-    let documents = documents(kinds);
+    assert!(document(scheme, "apis/apps/v2").is_none());
+    let documents = documents(scheme);
     let generated: Vec<String> = documents.iter().map(|(name, _)| name.clone()).collect();
     assert_eq!(generated, names);
 }
@@ -58,11 +58,11 @@ fn references_resolve_and_no_schema_is_unused() {
 #[test]
 fn kubectl_finds_that_the_server_validates_fields() {
     for (name, document) in documents(Scheme::builtin()) {
-        for kind in Scheme::builtin().all() {
-            if document_name(kind) != name || !kind.supports_verb("patch") {
+        for resource in Scheme::builtin().all() {
+            if document_name(resource) != name || !resource.supports_verb("patch") {
                 continue;
             }
-            let gvk = json!({ "group": kind.group, "version": kind.version, "kind": kind.kind });
+            let gvk = json!({ "group": resource.group, "version": resource.version, "kind": resource.kind });
             let paths = document["paths"].as_object().unwrap().values();
             let mut patches = paths.filter_map(|path| path.get("patch"));
             let patch = patches
@@ -94,8 +94,8 @@ fn explain_finds_the_schema_by_the_path() {
 
 #[test]
 fn explain_shows_the_possible_values_of_a_field() {
-    let kinds = Scheme::builtin();
-    let apps = document(kinds, "apis/apps/v1").unwrap();
+    let scheme = Scheme::builtin();
+    let apps = document(scheme, "apis/apps/v1").unwrap();
     let name = "io.k8s.api.apps.v1.DeploymentStrategy";
     let field = &apps["components"]["schemas"][name]["properties"]["type"];
     assert_eq!(field["enum"], json!(["Recreate", "RollingUpdate"]));
@@ -111,11 +111,11 @@ fn explain_shows_the_possible_values_of_a_field() {
         ]
     );
     assert_eq!(
-        v2_json(kinds)["definitions"][name]["properties"]["type"],
+        v2_json(scheme)["definitions"][name]["properties"]["type"],
         *field
     );
     // For a list, the enum is on the items.
-    let storage = document(kinds, "api/v1").unwrap();
+    let storage = document(scheme, "api/v1").unwrap();
     let modes = &storage["components"]["schemas"]["io.k8s.api.core.v1.PersistentVolumeClaimSpec"];
     let modes = &modes["properties"]["accessModes"];
     assert_eq!(modes.get("enum"), None);
@@ -124,8 +124,8 @@ fn explain_shows_the_possible_values_of_a_field() {
 
 #[test]
 fn paths_and_operation_names_match_upstream() {
-    let kinds = Scheme::builtin();
-    let core = document(kinds, "api/v1").unwrap();
+    let scheme = Scheme::builtin();
+    let core = document(scheme, "api/v1").unwrap();
     let id = |path: &str, method: &str| core["paths"][path][method]["operationId"].clone();
     let pods = "/api/v1/namespaces/{namespace}/pods";
     assert_eq!(id("/api/v1/", "get"), "getCoreV1APIResources");
@@ -149,7 +149,7 @@ fn paths_and_operation_names_match_upstream() {
         eviction["x-kubernetes-group-version-kind"],
         json!({ "group": "policy", "version": "v1", "kind": "Eviction" })
     );
-    let roles = document(kinds, "apis/rbac.authorization.k8s.io/v1").unwrap();
+    let roles = document(scheme, "apis/rbac.authorization.k8s.io/v1").unwrap();
     let roles = &roles["paths"]["/apis/rbac.authorization.k8s.io/v1/clusterroles"]["get"];
     assert_eq!(roles["operationId"], "listRbacAuthorizationV1ClusterRole");
     assert_eq!(roles["tags"][0], "rbacAuthorization_v1");

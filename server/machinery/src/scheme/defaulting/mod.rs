@@ -3,7 +3,7 @@
 //! Upstream decodes an object into a Go struct, defaults it, and encodes it again. All three steps change the object.
 //! [`set_defaults`] has the same effect in a single traversal of the schema. For each nested object it:
 //!
-//! 1. removes empty optional fields that Go would omit (`omitempty`, see `data/forms.yaml`);
+//! 1. removes empty optional fields that Go would omit (`omitempty`, see `data/omitempty.yaml`);
 //! 2. sets missing fields from the table of defaults;
 //! 3. calls a defaulting function for what the table cannot express;
 //! 4. adds the fields that Go always serializes, such as `resources: {}`.

@@ -13,7 +13,7 @@ use crate::scheme::schema::{Format, Model, Models, Schema, Shape};
 const DEFAULTS: &str = include_str!("../../../data/defaults.yaml");
 
 /// The `omitempty` rules: which empty fields upstream's Go types serialize, and which they omit.
-const OMITEMPTY_RULES: &str = include_str!("../../../data/forms.yaml");
+const OMITEMPTY_RULES: &str = include_str!("../../../data/omitempty.yaml");
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -209,8 +209,8 @@ impl Table {
         static BUILTIN: LazyLock<Table> = LazyLock::new(|| {
             let defaults =
                 serde_saphyr::from_str(DEFAULTS).expect("the embedded defaults.yaml is valid");
-            let omitempty_rules =
-                serde_saphyr::from_str(OMITEMPTY_RULES).expect("the embedded forms.yaml is valid");
+            let omitempty_rules = serde_saphyr::from_str(OMITEMPTY_RULES)
+                .expect("the embedded omitempty.yaml is valid");
             Table::new(defaults, &omitempty_rules, Models::builtin())
         });
         &BUILTIN

@@ -62,27 +62,27 @@ fn invalid_fields_return_upstream_errors() {
         let version = valid["apiVersion"].as_str().unwrap();
         let (group, version) = version.split_once('/').unwrap_or(("", version));
         let name = valid["kind"].as_str().unwrap();
-        let Some(kind) = Scheme::builtin().find_kind(group, version, name) else {
+        let Some(resource) = Scheme::builtin().find_kind(group, version, name) else {
             continue;
         };
-        defaulting::set_defaults(kind, &mut valid);
-        if kind.needs_version {
+        defaulting::set_defaults(resource, &mut valid);
+        if resource.needs_version {
             valid["metadata"]["resourceVersion"] = json!("1");
         }
-        let title = match kind.group.as_str() {
-            "" => kind.kind.clone(),
-            group => format!("{group}/{}", kind.kind),
+        let title = match resource.group.as_str() {
+            "" => resource.kind.clone(),
+            group => format!("{group}/{}", resource.kind),
         };
         for case in cases.get(&title).into_iter().flatten() {
             let mut object = valid.clone();
             for (path, value) in &case.set {
                 put(&mut object, path, value);
             }
-            defaulting::set_defaults(kind, &mut object);
+            defaulting::set_defaults(resource, &mut object);
             let errors = match case.r#as.as_str() {
-                "change" => validate_update(kind, &object, &valid, ""),
-                "status" => validate_update(kind, &object, &valid, "status"),
-                _ => validate_create(kind, &object),
+                "change" => validate_update(resource, &object, &valid, ""),
+                "status" => validate_update(resource, &object, &valid, "status"),
+                _ => validate_create(resource, &object),
             };
             if lines(&errors) != case.errors {
                 failures.push(format!("{title} {case:#?} but {:#?}", lines(&errors)));

@@ -30,7 +30,7 @@ fn some_fields_of_a_node_cannot_be_changed() {
     let old = valid("Node");
     let new = edited("Node", &[("/status/capacity/cpu", json!("-4"))]);
     assert_eq!(
-        lines(&validate_update(&kind_of(&old), &new, &old, "status")),
+        lines(&validate_update(&resource_of(&old), &new, &old, "status")),
         ["status.capacity.cpu: Invalid value: \"-4\": must be greater than or equal to 0"]
     );
 }
@@ -95,7 +95,7 @@ fn autoscalers_and_disruption_budgets_need_valid_limits() {
         &["spec.minAvailable: Invalid value: \"150%\": must not be greater than 100%"],
     );
     let object = edited("PodDisruptionBudget", &[("/spec/maxUnavailable", json!(1))]);
-    let found = lines(&validate_create(&kind_of(&object), &object));
+    let found = lines(&validate_create(&resource_of(&object), &object));
     assert!(found[0].ends_with("minAvailable and maxUnavailable cannot be both set"));
 }
 
@@ -252,7 +252,7 @@ fn invalid_scopes_of_a_quota_are_reported_once_per_field() {
         ),
     ];
     let quota = edited("ResourceQuota", &edits);
-    let found = validate_create(&kind_of(&quota), &quota);
+    let found = validate_create(&resource_of(&quota), &quota);
     let fields: Vec<&str> = found.iter().map(|error| error.field.as_str()).collect();
     assert_eq!(
         fields,

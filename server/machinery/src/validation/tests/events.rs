@@ -27,7 +27,7 @@ fn events_of_events_k8s_io_are_checked_strictly_and_change_only_their_series() {
         .into_iter()
         .find(|object| object["apiVersion"].as_str().unwrap().starts_with(group))
         .unwrap();
-    let kind = kind_of(&valid);
+    let kind = resource_of(&valid);
     let with = |edits: &[(&str, Value)]| {
         let mut object = valid.clone();
         for (name, value) in edits {

@@ -76,7 +76,7 @@ fn validation_of_random_objects_never_panics() {
     for seed in holdfast_testkit::each_seed(8) {
         let mut rng = Rng(seed);
         for object in valid_objects() {
-            let kind = kind_of(&object);
+            let kind = resource_of(&object);
             let mut new = object.clone();
             for _ in 0..60 {
                 rng.mutate(&mut new);

@@ -274,7 +274,7 @@ fn valid(kind: &str) -> Value {
 }
 
 /// Builds the resource for an object, whether or not it is in the built-in scheme.
-fn kind_of(object: &Value) -> ApiResource {
+fn resource_of(object: &Value) -> ApiResource {
     let version = object["apiVersion"].as_str().unwrap();
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     let names = match object["kind"].as_str().unwrap() {
@@ -321,7 +321,7 @@ fn edited(kind: &str, edits: &[(&str, Value)]) -> Value {
 fn assert_create_errors(kind: &str, edits: &[(&str, Value)], expected: &[&str]) {
     let object = edited(kind, edits);
     assert_eq!(
-        lines(&validate_create(&kind_of(&object), &object)),
+        lines(&validate_create(&resource_of(&object), &object)),
         expected,
         "{kind}"
     );
@@ -332,7 +332,7 @@ fn assert_create_errors(kind: &str, edits: &[(&str, Value)], expected: &[&str]) 
 fn assert_update_errors(kind: &str, edits: &[(&str, Value)], expected: &[&str]) {
     let (new, old) = (edited(kind, edits), valid(kind));
     assert_eq!(
-        lines(&validate_update(&kind_of(&old), &new, &old, "")),
+        lines(&validate_update(&resource_of(&old), &new, &old, "")),
         expected,
         "{kind}"
     );
@@ -343,31 +343,31 @@ fn a_template_is_checked_only_when_it_changes() {
     let bad = ("/spec/template/spec/containers/0/name", json!("No name"));
     let old = edited("Deployment", std::slice::from_ref(&bad));
     let new = edited("Deployment", &[bad, ("/spec/replicas", json!(7))]);
-    let errors = |old: &Value| validate_update(&kind_of(old), &new, old, "").len();
+    let errors = |old: &Value| validate_update(&resource_of(old), &new, old, "").len();
     assert_eq!((errors(&valid("Deployment")), errors(&old)), (1, 0));
 }
 
 #[test]
 fn valid_objects_can_be_created_and_updated_without_changes() {
     for object in valid_objects() {
-        let kind = kind_of(&object);
+        let resource = resource_of(&object);
         assert_eq!(
-            lines(&validate_create(&kind, &object)),
+            lines(&validate_create(&resource, &object)),
             Vec::<String>::new(),
             "{}",
-            kind.kind
+            resource.kind
         );
         assert_eq!(
-            lines(&validate_update(&kind, &object, &object, "")),
+            lines(&validate_update(&resource, &object, &object, "")),
             Vec::<String>::new(),
             "{}",
-            kind.kind
+            resource.kind
         );
         assert_eq!(
-            lines(&validate_update(&kind, &object, &object, "status")),
+            lines(&validate_update(&resource, &object, &object, "status")),
             Vec::<String>::new(),
             "{}",
-            kind.kind
+            resource.kind
         );
     }
 }
@@ -403,10 +403,11 @@ fn valid_objects_match_their_schemas() {
     }
     let schemas = crate::scheme::schema::Models::builtin();
     for object in valid_objects() {
-        let kind = kind_of(&object);
+        let resource = resource_of(&object);
         // Some groups are not in the embedded OpenAPI models.
-        if let Some(definition) = schemas.by_gvk(&kind.group, &kind.version, &kind.kind) {
-            check(schemas, schemas.get(definition), &object, &kind.kind);
+        if let Some(definition) = schemas.by_gvk(&resource.group, &resource.version, &resource.kind)
+        {
+            check(schemas, schemas.get(definition), &object, &resource.kind);
         }
     }
 }

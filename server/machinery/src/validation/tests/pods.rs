@@ -293,17 +293,17 @@ fn only_a_few_fields_of_a_pod_can_be_changed() {
         edited("Pod", &[("/spec/nodeName", json!("node"))]),
         valid("Pod"),
     );
-    assert!(validate_update(&kind_of(&old), &new, &old, "binding").is_empty());
+    assert!(validate_update(&resource_of(&old), &new, &old, "binding").is_empty());
     let misnamed = edited("Pod", &[("/spec/nodeName", json!("No Node"))]);
     assert_eq!(
-        validate_update(&kind_of(&old), &misnamed, &old, "binding").len(),
+        validate_update(&resource_of(&old), &misnamed, &old, "binding").len(),
         1
     );
     let held = edited(
         "Pod",
         &[("/spec/schedulingGates", json!([{ "name": "g" }]))],
     );
-    assert!(validate_update(&kind_of(&old), &old, &held, "").is_empty());
+    assert!(validate_update(&resource_of(&old), &old, &held, "").is_empty());
 }
 
 #[test]
@@ -322,7 +322,7 @@ fn errors_do_not_repeat_very_long_claim_names() {
             ),
         ],
     );
-    let found = lines(&validate_create(&kind_of(&object), &object));
+    let found = lines(&validate_create(&resource_of(&object), &object));
     assert_eq!(
         found.last().unwrap().split_once(": ").unwrap().1,
         "Not found: \"other\": must be one of the names in pod.spec.resourceClaims: good"

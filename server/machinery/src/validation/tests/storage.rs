@@ -21,7 +21,7 @@ fn config_maps_need_valid_keys_and_have_a_maximum_size() {
     let old = edited("ConfigMap", &[("/immutable", json!(true))]);
     let new = edited("ConfigMap", &[("/data/k", json!("w"))]);
     assert_eq!(
-        lines(&validate_update(&kind_of(&old), &new, &old, "")),
+        lines(&validate_update(&resource_of(&old), &new, &old, "")),
         [
             "immutable: Forbidden: field is immutable when `immutable` is set",
             "data: Forbidden: field is immutable when `immutable` is set",

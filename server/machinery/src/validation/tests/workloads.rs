@@ -16,7 +16,7 @@ fn the_selector_of_a_workload_must_match_its_template() {
         );
         // A missing selector selects nothing. The order of the two errors depends on the kind.
         let object = edited(kind, &[("/spec/selector", Value::Null)]);
-        let mut found = lines(&validate_create(&kind_of(&object), &object));
+        let mut found = lines(&validate_create(&resource_of(&object), &object));
         found.sort();
         assert_eq!(
             found,
@@ -136,7 +136,7 @@ fn a_status_cannot_have_more_ready_replicas_than_replicas() {
         )],
     );
     assert_eq!(
-        lines(&validate_update(&kind_of(&old), &new, &old, "status")),
+        lines(&validate_update(&resource_of(&old), &new, &old, "status")),
         [
             "status.updatedReplicas: Invalid value: -1: must be greater than or equal to 0",
             "status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas",
@@ -170,7 +170,7 @@ fn job_requires_a_terminating_restart_policy_and_an_immutable_template() {
         &[("/spec/template/spec/containers/0/image", json!("b"))],
     );
     let old = valid("Job");
-    let found = lines(&validate_update(&kind_of(&old), &new, &old, ""));
+    let found = lines(&validate_update(&resource_of(&old), &new, &old, ""));
     assert_eq!(found.len(), 1);
     assert!(
         found[0].starts_with("spec.template: Invalid value: {")
@@ -186,7 +186,7 @@ fn job_requires_a_terminating_restart_policy_and_an_immutable_template() {
         "Job",
         &[("/spec/template/spec/nodeSelector", json!({ "a": "b" }))],
     );
-    assert!(validate_update(&kind_of(&old), &new, &waiting, "").is_empty());
+    assert!(validate_update(&resource_of(&old), &new, &waiting, "").is_empty());
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod watch;
 use anyhow::{Context, Result};
 use etcd_client::Client;
 use holdfast_testkit::Node;
-use holdfast_testkit::real::Etcd;
+use holdfast_testkit::upstream_etcd::Etcd;
 
 /// Runs a test against both Holdfast and the real etcd.
 async fn run_on_both(test: impl AsyncFn(Client) -> Result<()>) -> Result<()> {

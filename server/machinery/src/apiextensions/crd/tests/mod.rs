@@ -129,10 +129,10 @@ fn accept_file(str_value: &str) -> usize {
         update_status(&mut crd, builtin, [], "2026-01-10T12:00:00Z");
         let served = crate::apiextensions::served_resources(&crd, &[], 1);
         assert!(!served.is_empty(), "{name}");
-        let kinds = builtin.with_custom_resources(served.iter().cloned().map(std::sync::Arc::new));
+        let scheme = builtin.with_custom_resources(served.iter().cloned().map(std::sync::Arc::new));
         for custom in served {
             let document = format!("apis/{}/{}", custom.group, custom.version);
-            let document = crate::openapi::document(&kinds, &document).unwrap();
+            let document = crate::openapi::document(&scheme, &document).unwrap();
             assert!(
                 document["components"]["schemas"].as_object().unwrap().len() > 10,
                 "{name}"

@@ -8,9 +8,9 @@ use crate::serializer::decode::{MediaType, decode};
 
 /// Pairs of JSON and the protobuf that apimachinery 0.37.2 produced from it, each length-prefixed. Every kind has four
 /// objects: empty, with pointers to zero values, half populated, and fully populated. Metadata and watch events follow.
-const RECORDED: &[u8] = include_bytes!("written.gz");
+const RECORDED: &[u8] = include_bytes!("recorded.gz");
 
-fn written() -> Vec<(Vec<u8>, Vec<u8>)> {
+fn recorded() -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut all = Vec::new();
     let mut source = flate2::read::GzDecoder::new(RECORDED);
     source.read_to_end(&mut all).unwrap();
@@ -24,7 +24,7 @@ fn written() -> Vec<(Vec<u8>, Vec<u8>)> {
     std::iter::from_fn(|| Some((part()?, part()?))).collect()
 }
 
-fn write(json: &[u8]) -> Vec<u8> {
+fn encode(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
     let message_type = MessageType::for_object(json).unwrap();
     Encoder::default()
@@ -41,11 +41,11 @@ fn encoding_matches_upstream_byte_for_byte() {
         #[serde(borrow)]
         object: &'j serde_json::value::RawValue,
     }
-    let written = written();
-    assert_eq!(written.len(), 77 * 4 + 4);
+    let recorded = recorded();
+    assert_eq!(recorded.len(), 77 * 4 + 4);
     let mut encoder = Encoder::default();
     let mut mismatches = Vec::new();
-    for (json, bytes) in &written {
+    for (json, bytes) in &recorded {
         let mut out = Vec::new();
         if json.starts_with(b"{\"type\"") {
             let event: Event<'_> = serde_json::from_slice(json).unwrap();
@@ -88,8 +88,8 @@ fn encoding_matches_upstream_byte_for_byte() {
 #[test]
 fn encoding_round_trips() {
     let schemas = Models::builtin();
-    for (json, _) in written() {
-        let Some(kind) = MessageType::for_object(&json) else {
+    for (json, _) in recorded() {
+        let Some(message_type) = MessageType::for_object(&json) else {
             continue;
         };
         let object: Value = serde_json::from_slice(&json).unwrap();
@@ -101,10 +101,12 @@ fn encoding_round_trips() {
             continue;
         };
         let mut out = Vec::new();
-        Encoder::default().encode(kind, &json, &mut out).unwrap();
+        Encoder::default()
+            .encode(message_type, &json, &mut out)
+            .unwrap();
         let read = decode(MediaType::Protobuf, &out, schemas, Some(definition)).unwrap();
         assert_eq!(read.strict_errors, Vec::<String>::new());
-        let again = write(read.value.to_string().as_bytes());
+        let again = encode(read.value.to_string().as_bytes());
         assert!(again == out, "{object}\nbecame\n{}", read.value);
     }
 }
@@ -134,11 +136,11 @@ fn streamed_list_equals_list_encoded_at_once() {
     out.extend(items);
     out.extend(ENVELOPE_SUFFIX);
     list["items"] = json!([item, item, item]);
-    assert_eq!(out, write(list.to_string().as_bytes()));
+    assert_eq!(out, encode(list.to_string().as_bytes()));
 }
 
 #[test]
-fn metadata_is_written_from_whole_objects() {
+fn metadata_is_encoded_from_whole_objects() {
     let object = json!({"kind": "Pod", "metadata": {"name": "a"}, "spec": {"nodeName": "n"}});
     let message_type = MessageType::for_kind("meta.k8s.io/v1", "PartialObjectMetadata").unwrap();
     let mut out = Vec::new();
@@ -151,22 +153,22 @@ fn metadata_is_written_from_whole_objects() {
         "apiVersion": "meta.k8s.io/v1",
         "metadata": {"name": "a"},
     });
-    assert_eq!(out, write(partial.to_string().as_bytes()));
+    assert_eq!(out, encode(partial.to_string().as_bytes()));
 }
 
 #[test]
 fn values_of_the_wrong_type_are_omitted() {
     let message_type = MessageType::for_kind("v1", "Pod").unwrap();
     let mut encoder = Encoder::default();
-    let mut write = |json: &str| {
+    let mut encode = |json: &str| {
         let mut out = Vec::new();
-        let written = encoder.encode(message_type, json.as_bytes(), &mut out);
-        written.map(|()| out)
+        let encoded = encoder.encode(message_type, json.as_bytes(), &mut out);
+        encoded.map(|()| out)
     };
     for json in ["[]", "", r#"{"metadata":"#, r#"{"metadata":{"name":"a"}"#] {
-        assert!(write(json).is_err(), "{json}");
+        assert!(encode(json).is_err(), "{json}");
     }
-    let good = write(r#"{"metadata":{"name":"a"}}"#).unwrap();
+    let good = encode(r#"{"metadata":{"name":"a"}}"#).unwrap();
     for other in [
         r#""namespace":1"#,
         r#""labels":null"#,
@@ -179,7 +181,7 @@ fn values_of_the_wrong_type_are_omitted() {
         r#""other":[{"a":1}]"#,
     ] {
         let json = format!(r#"{{"metadata":{{"name":"a",{other}}},"spec":[1]}}"#);
-        assert_eq!(write(&json).unwrap(), good, "{json}");
+        assert_eq!(encode(&json).unwrap(), good, "{json}");
     }
 }
 
@@ -192,14 +194,18 @@ fn only_builtin_kinds_have_a_message_type() {
     ] {
         assert!(MessageType::for_kind(version, kind).is_none());
     }
-    for kind in crate::scheme::api_resource::Scheme::builtin().all() {
-        let version = kind.api_version();
+    for resource in crate::scheme::api_resource::Scheme::builtin().all() {
+        let version = resource.api_version();
         assert!(
-            MessageType::for_kind(&version, &kind.kind).is_some(),
+            MessageType::for_kind(&version, &resource.kind).is_some(),
             "{}",
-            kind.kind
+            resource.kind
         );
-        let is_listed = MessageType::for_kind(&version, &kind.list_kind()).is_some();
-        assert!(is_listed || !kind.supports_verb("list"), "{}", kind.kind);
+        let is_listed = MessageType::for_kind(&version, &resource.list_kind()).is_some();
+        assert!(
+            is_listed || !resource.supports_verb("list"),
+            "{}",
+            resource.kind
+        );
     }
 }

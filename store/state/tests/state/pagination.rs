@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use crate::commands::{apply, apply_one, compact, delete, put, range};
-use crate::counting::Counting;
+use crate::counting_engine::Counting;
 
 fn machine() -> (StateMachine, Arc<Counting>) {
     let engine = Counting::new();

@@ -1,10 +1,7 @@
 //! Flips every bit of a WAL, both before it is opened and while it is running.
 //!
 //! A flip either causes an error that names the file, or is harmless. Corrupt data is never returned.
-#![allow(
-    clippy::cast_possible_truncation,
-    reason = "the numbers of tests are small"
-)]
+#![allow(clippy::cast_possible_truncation, reason = "test values are small")]
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! A watcher's interest: its key range and its delivery options.
+//! A watcher's spec: its key range and its delivery options.
 
 use std::borrow::Cow;
 
@@ -88,9 +88,9 @@ fn is_end_of_prefix(key: &[u8], end: &[u8]) -> bool {
     end.len() == last + 1 && end[..last] == key[..last] && end[last] == key[last] + 1
 }
 
-/// A key range with delivery options. Watchers with equal interests share the matching and encoding of their events.
+/// A key range with delivery options. Watchers with equal specs share the matching and encoding of their events.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Interest {
+pub(crate) struct WatchSpec {
     /// The keys to watch.
     pub range: KeyRange,
     /// Whether to filter out put events.

@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
 use crate::checker::{Counts, Violation};
-use crate::sim::{Group, SimInstant, SimRng, Simulation, Step, Trace};
+use crate::sim::{SimInstant, SimRng, Simulation, Step, TaskGroup, Trace};
 use crate::sim_node::clients::{self, Shared};
 pub use crate::sim_node::environment::Mutant;
 use crate::sim_node::environment::{self, SimExec, Syncs, VirtualClock};
@@ -82,7 +82,7 @@ pub struct Coverage {
     /// Power failures between two steps.
     pub power_losses: u64,
     /// Power failures in the middle of a worker's step, between two disk operations.
-    pub power_cuts: u64,
+    pub power_losses_during_io: u64,
     /// Process kills without a power failure.
     pub kills: u64,
     /// Nodes that stopped because of a failed sync.
@@ -110,7 +110,7 @@ impl Coverage {
         Coverage {
             crashes: self.crashes + other.crashes,
             power_losses: self.power_losses + other.power_losses,
-            power_cuts: self.power_cuts + other.power_cuts,
+            power_losses_during_io: self.power_losses_during_io + other.power_losses_during_io,
             kills: self.kills + other.kills,
             failed_syncs: self.failed_syncs + other.failed_syncs,
             stops: self.stops + other.stops,
@@ -130,7 +130,7 @@ enum Fault {
     /// The power fails between two steps.
     PowerLoss { steps: u64 },
     /// The power fails after this many disk operations, in the middle of a step.
-    PowerCut { operations: u64, steps: u64 },
+    PowerLossDuringIo { operations: u64, steps: u64 },
     /// The process is killed. Its writes survive in the page cache.
     Kill { steps: u64 },
     /// A sync fails, and its data may or may not be durable. If a write was waiting for it, the node stops. A
@@ -149,7 +149,7 @@ impl Fault {
         let op_count = rng.random_range(0..1_u64 << magnitude);
         match rng.random_range(0..100) {
             0..35 => Fault::PowerLoss { steps },
-            35..75 => Fault::PowerCut {
+            35..75 => Fault::PowerLossDuringIo {
                 operations: op_count,
                 steps: rng.random_range(0..300),
             },
@@ -260,7 +260,7 @@ impl World {
     /// any other when the node starts serving.
     fn run_incarnation(&mut self, fault: Fault, is_early: bool) -> Result<(), Violation> {
         self.incarnation += 1;
-        let group = Group(self.incarnation);
+        let group = TaskGroup(self.incarnation);
         self.simulation
             .note("incarnation", u64::from(self.incarnation));
         let (boot, settings) = self.boot(group);
@@ -290,7 +290,7 @@ impl World {
                     break;
                 }
                 Some(Err(error)) => {
-                    return Err(Violation(format!("the node does not start: {error}")));
+                    return Err(Violation(format!("the node failed to start: {error}")));
                 }
                 None => {}
             }
@@ -329,7 +329,7 @@ impl World {
             cut_steps: None,
         };
         match fault {
-            Fault::PowerCut { operations, .. } => {
+            Fault::PowerLossDuringIo { operations, .. } => {
                 self.disk.cut_power_after(operations);
                 armed.cut_at = self.disk.operations() + operations;
             }
@@ -346,7 +346,7 @@ impl World {
         match fault {
             Fault::PowerLoss { steps } | Fault::Kill { steps } => passed >= steps,
             Fault::Stop { steps } => passed >= steps && node.is_some(),
-            Fault::PowerCut { steps: more, .. } => {
+            Fault::PowerLossDuringIo { steps: more, .. } => {
                 if self.disk.operations() >= armed.cut_at {
                     armed.cut_steps.get_or_insert(steps);
                 }
@@ -362,7 +362,7 @@ impl World {
     }
 
     /// Starts a node as a task of the group.
-    fn boot(&mut self, group: Group) -> (Arc<Mutex<Boot>>, Settings) {
+    fn boot(&mut self, group: TaskGroup) -> (Arc<Mutex<Boot>>, Settings) {
         let boot = Arc::new(Mutex::new(Boot::default()));
         self.syncs.has_failed.store(false, Ordering::Relaxed);
         let (log_options, store_options, settings) =
@@ -410,7 +410,7 @@ impl World {
     /// Returns whether the injected fault explains a failed start.
     fn is_expected_failure(&self, error: &BootError, fault: Fault, armed: Armed) -> bool {
         let is_faulty = match fault {
-            Fault::PowerCut { .. } => self.disk.operations() >= armed.cut_at,
+            Fault::PowerLossDuringIo { .. } => self.disk.operations() >= armed.cut_at,
             Fault::FailedSync { .. } => true,
             Fault::PowerLoss { .. } | Fault::Kill { .. } | Fault::Stop { .. } => false,
         };
@@ -444,7 +444,7 @@ impl World {
         clients::compare(node.reader(), &self.shared, &mut self.rng)
     }
 
-    fn load(&self, group: Group, node: &Node) {
+    fn load(&self, group: TaskGroup, node: &Node) {
         for _ in 0..CLIENTS {
             let client = clients::Client {
                 node: node.clone(),
@@ -492,7 +492,7 @@ impl World {
     }
 
     /// Ends an incarnation with its fault, after recording what was visible.
-    fn end(&mut self, group: Group, fault: Fault, node: Option<Node>) -> Result<(), Violation> {
+    fn end(&mut self, group: TaskGroup, fault: Fault, node: Option<Node>) -> Result<(), Violation> {
         if let Some(node) = &node {
             let _entered = self.simulation.enter();
             clients::observe(node.reader(), &self.shared)?;
@@ -509,7 +509,7 @@ impl World {
         }
         match fault {
             Fault::PowerLoss { .. } => self.coverage.power_losses += 1,
-            Fault::PowerCut { .. } => self.coverage.power_cuts += 1,
+            Fault::PowerLossDuringIo { .. } => self.coverage.power_losses_during_io += 1,
             Fault::Kill { .. } => self.coverage.kills += 1,
             Fault::FailedSync { .. } | Fault::Stop { .. } => {}
         }
@@ -529,7 +529,7 @@ impl World {
     }
 
     /// Shuts the node down gracefully under load, and checks that nothing is left to replay.
-    fn stop(&mut self, group: Group, node: &Node) -> Result<(), Violation> {
+    fn stop(&mut self, group: TaskGroup, node: &Node) -> Result<(), Violation> {
         let stopping = node.clone();
         let is_stopped = Arc::new(Mutex::new(false));
         let stopped = Arc::clone(&is_stopped);

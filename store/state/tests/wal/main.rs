@@ -6,9 +6,9 @@ mod common;
 mod crash;
 mod faults;
 mod flips;
+mod power_loss_replay;
 mod recovery;
 mod space;
-mod subsets;
 mod threads;
 mod verify;
 

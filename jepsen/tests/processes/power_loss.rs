@@ -1,4 +1,4 @@
-//! Power cuts at random times under load, on a real ext4, must not lose acknowledged writes or invent any.
+//! Power losses at random times under load, on a real ext4, must not lose acknowledged writes or invent any.
 //!
 //! `SEED` replays the random choices (but not the machine's timing), and `RUNS` sets the number of runs. Requires root.
 
@@ -21,7 +21,7 @@ const ROUND: [&str; 5] = [
 const ROUNDS: u32 = 6;
 
 #[test]
-fn no_acknowledged_write_is_lost_by_a_power_cut() -> anyhow::Result<()> {
+fn no_acknowledged_write_is_lost_by_a_power_loss() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
         let mut config = single_member(&ROUND, seed)?;
         if is_skipped(&config) {

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 
 /// What a member has acknowledged, and must therefore have persisted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Promise {
+pub struct AcknowledgedState {
     /// The highest term in which it granted a vote, and the candidate.
     pub vote: Option<(u64, u64)>,
     /// The last entry that it acknowledged.
@@ -36,35 +36,35 @@ pub struct Acknowledged {
     pub term: u64,
 }
 
-/// The promises of all members.
+/// The acknowledged state of all members.
 #[derive(Clone, Default)]
-pub(super) struct Promises(Arc<Mutex<BTreeMap<u64, Promise>>>);
+pub(super) struct AcknowledgedStates(Arc<Mutex<BTreeMap<u64, AcknowledgedState>>>);
 
-impl Promises {
-    pub(super) fn get(&self, member: u64) -> Promise {
+impl AcknowledgedStates {
+    pub(super) fn get(&self, member: u64) -> AcknowledgedState {
         self.0.lock().get(&member).copied().unwrap_or_default()
     }
 
     fn voted(&self, member: u64, vote: (u64, u64)) {
-        let mut promises = self.0.lock();
-        let promise = promises.entry(member).or_default();
-        if promise.vote.is_none_or(|held| held.0 <= vote.0) {
-            promise.vote = Some(vote);
+        let mut acknowledged_states = self.0.lock();
+        let acknowledged_state = acknowledged_states.entry(member).or_default();
+        if acknowledged_state.vote.is_none_or(|held| held.0 <= vote.0) {
+            acknowledged_state.vote = Some(vote);
         }
     }
 
     fn acknowledged(&self, member: u64, entry: Acknowledged) {
-        let mut promises = self.0.lock();
-        let promise = promises.entry(member).or_default();
-        promise.entry = promise.entry.max(Some(entry));
+        let mut acknowledged_states = self.0.lock();
+        let acknowledged_state = acknowledged_states.entry(member).or_default();
+        acknowledged_state.entry = acknowledged_state.entry.max(Some(entry));
     }
 }
 
-/// Wraps a member's peer service, and records its promises.
+/// Wraps a member's peer service, and records the votes and entries that it acknowledges.
 pub(super) struct RecordingPeer {
     pub(super) member: u64,
     pub(super) local: Arc<dyn Peer>,
-    pub(super) promises: Promises,
+    pub(super) acknowledged_states: AcknowledgedStates,
     /// Counts the snapshots that members have installed.
     pub(super) snapshots: Arc<AtomicU64>,
 }
@@ -78,7 +78,7 @@ impl Peer for RecordingPeer {
         &self,
         requests: RequestStream<AppendRequest>,
     ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
-        let (member, promises) = (self.member, self.promises.clone());
+        let (member, acknowledged_states) = (self.member, self.acknowledged_states.clone());
         let term = Arc::new(AtomicU64::new(0));
         let request_term = Arc::clone(&term);
         let requests = requests.inspect(move |request| {
@@ -98,7 +98,7 @@ impl Peer for RecordingPeer {
                         index: last.index,
                         term: last.term,
                     };
-                    promises.acknowledged(member, entry);
+                    acknowledged_states.acknowledged(member, entry);
                 }
             });
             Ok(Box::pin(responses) as ResponseStream<_>)
@@ -106,7 +106,7 @@ impl Peer for RecordingPeer {
     }
 
     fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
-        let (member, promises) = (self.member, self.promises.clone());
+        let (member, acknowledged_states) = (self.member, self.acknowledged_states.clone());
         let vote = request.vote.as_ref().filter(|_| !request.is_pre_vote);
         let vote = vote.map(|vote| (vote.term, vote.voted_for));
         let call = self.local.vote(request);
@@ -118,7 +118,7 @@ impl Peer for RecordingPeer {
                 Some(vote),
             ) = (response, vote)
             {
-                promises.voted(member, vote);
+                acknowledged_states.voted(member, vote);
             }
         }))
     }

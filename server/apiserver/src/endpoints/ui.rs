@@ -10,15 +10,15 @@ use http::{HeaderMap, Response};
 use tokio::sync::watch;
 
 use super::Handler;
-use crate::discovery::Catalog;
+use crate::discovery::ResourceSet;
 use crate::error::path_not_found;
 use crate::request::info::RequestInfo;
 use crate::request::path::{Path, Query};
 
 /// A read-only handler for `/holdfast/<name>`, and for browsers at `/`. Its users need the `list` verb on all
 /// resources.
-pub trait Extension: Send + Sync {
-    /// Returns whether a request for `/` is for the extension, and not for the discovery document.
+pub trait UiHandler: Send + Sync {
+    /// Returns whether a request for `/` is for the UI, and not for the discovery document.
     fn serves_root(&self, headers: &HeaderMap) -> bool;
 
     /// Returns whether a path streams its response. Like a watch, the stream ends when the user loses the permission.
@@ -30,12 +30,12 @@ pub trait Extension: Send + Sync {
     /// Serves an authorized request. Returns `None` if the path does not exist.
     fn serve<'a>(
         &'a self,
-        request: ExtensionRequest<'a>,
+        request: UiRequest<'a>,
     ) -> BoxFuture<'a, Result<Option<Response<Body>>, Status>>;
 }
 
-/// A request to an [`Extension`].
-pub struct ExtensionRequest<'a> {
+/// A request to a [`UiHandler`].
+pub struct UiRequest<'a> {
     /// The path segment after `/holdfast/`; empty for `/`.
     pub name: &'a str,
     /// The query parameters.
@@ -43,30 +43,27 @@ pub struct ExtensionRequest<'a> {
     /// The authenticated user.
     pub user: &'a UserInfo,
     /// The served resources.
-    pub catalog: watch::Receiver<Arc<Catalog>>,
+    pub resource_set: watch::Receiver<Arc<ResourceSet>>,
 }
 
 impl Handler {
-    /// Returns whether a request is for the extension's page at `/`.
+    /// Returns whether a request is for the UI's page at `/`.
     pub(super) fn is_page(&self, info: &RequestInfo) -> bool {
-        info.path == Path::Root && self.extension.serves_root(&info.headers)
+        info.path == Path::Root && self.ui.serves_root(&info.headers)
     }
 
-    pub(super) async fn serve_extension(
+    pub(super) async fn serve_ui(
         &self,
         name: &str,
         query: &Query,
         user: &UserInfo,
     ) -> Result<Response<Body>, Status> {
-        let request = ExtensionRequest {
+        let request = UiRequest {
             name,
             query,
             user,
-            catalog: self.catalogs.subscribe(),
+            resource_set: self.resource_sets.subscribe(),
         };
-        self.extension
-            .serve(request)
-            .await?
-            .ok_or_else(path_not_found)
+        self.ui.serve(request).await?.ok_or_else(path_not_found)
     }
 }
