@@ -775,7 +775,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_that_wrongly_changes_nothing_is_caught() {
+    fn an_update_that_is_incorrectly_a_no_op_is_caught() {
         let mut checker = Checker::default();
         let id = checker.invoke(Operation::Update {
             key: key("a"),

@@ -38,8 +38,8 @@ impl<'a> Event<'a> {
         bail!("an event without a revision")
     }
 
-    /// Returns the timestamp that [`stamp`] wrote, or `None` if the value is too short.
-    pub(crate) fn stamp(&self) -> Option<u64> {
+    /// Returns the timestamp that [`write_timestamp`] wrote, or `None` if the value is too short.
+    pub(crate) fn timestamp(&self) -> Option<u64> {
         let mut fields = Fields::new(self.0);
         while let Ok(Some(field)) = fields.next() {
             if let (VALUE, Content::Bytes(value)) = field {
@@ -51,7 +51,7 @@ impl<'a> Event<'a> {
 }
 
 /// Writes a timestamp to the start of a value, if it fits.
-pub(super) fn stamp(value: &mut [u8], number: u64) {
+pub(super) fn write_timestamp(value: &mut [u8], number: u64) {
     if let Some(front) = value.first_chunk_mut::<STAMP_BYTES>() {
         *front = number.to_le_bytes();
     }
@@ -62,12 +62,12 @@ mod tests {
     use holdfast_proto::etcd::mvccpb;
     use prost::Message as _;
 
-    use super::{Event, stamp};
+    use super::{Event, write_timestamp};
 
     #[test]
-    fn the_revision_and_the_stamp_of_an_event_are_read() {
+    fn the_revision_and_the_timestamp_of_an_event_are_read() {
         let mut value = vec![0xa5; 20];
-        stamp(&mut value, 1 << 40);
+        write_timestamp(&mut value, 1 << 40);
         let kv = mvccpb::KeyValue {
             key: "/a/1".into(),
             create_revision: 3,
@@ -87,16 +87,16 @@ mod tests {
         let bytes = event.encode_to_vec();
         let event = Event::parse(&bytes).unwrap();
         assert_eq!(
-            (event.revision().unwrap(), event.stamp()),
+            (event.revision().unwrap(), event.timestamp()),
             (300, Some(1 << 40))
         );
     }
 
     #[test]
-    fn a_short_value_has_no_stamp() {
+    fn a_short_value_has_no_timestamp() {
         let mut value = [1, 2, 3];
-        stamp(&mut value, u64::MAX);
+        write_timestamp(&mut value, u64::MAX);
         assert_eq!(value, [1, 2, 3]);
-        assert_eq!(Event::default().stamp(), None);
+        assert_eq!(Event::default().timestamp(), None);
     }
 }

@@ -122,10 +122,15 @@ impl Request {
     }
 
     /// Like [`Self::fill`] for a put, but starts the value with the timestamp `number` for watchers to read.
-    pub(crate) fn fill_stamped(&mut self, key: u64, number: u64, random: &mut SmallRng) -> Bytes {
+    pub(crate) fn fill_with_timestamp(
+        &mut self,
+        key: u64,
+        number: u64,
+        random: &mut SmallRng,
+    ) -> Bytes {
         self.write(key, 0, random);
         for (offset, length) in &self.values {
-            event::stamp(&mut self.buffer[*offset..*offset + *length], number);
+            event::write_timestamp(&mut self.buffer[*offset..*offset + *length], number);
         }
         self.buffer.split().freeze()
     }
@@ -288,7 +293,7 @@ mod tests {
     #[test]
     fn an_unconditional_update_matches_any_revision_and_a_page_ends_at_its_bound() {
         let random = &mut SmallRng::seed_from_u64(1);
-        let bytes = Request::unconditional_update("/a/", 300).fill_stamped(7, 9, random);
+        let bytes = Request::unconditional_update("/a/", 300).fill_with_timestamp(7, 9, random);
         let txn = TxnRequest::decode(&bytes[5..]).unwrap();
         let any_revision = Some(TargetUnion::ModRevision(-1));
         assert_eq!(
@@ -327,9 +332,12 @@ mod tests {
     }
 
     #[test]
-    fn a_stamped_put_has_the_number_at_the_front_of_its_value() {
-        let bytes =
-            Request::put("/a/", 16).fill_stamped(5, 1 << 33, &mut SmallRng::seed_from_u64(1));
+    fn a_put_has_the_timestamp_at_the_front_of_its_value() {
+        let bytes = Request::put("/a/", 16).fill_with_timestamp(
+            5,
+            1 << 33,
+            &mut SmallRng::seed_from_u64(1),
+        );
         let put = PutRequest::decode(&bytes[5..]).unwrap();
         assert_eq!(put.key, "/a/0000000005");
         assert_eq!(put.value[..8], (1_u64 << 33).to_le_bytes());

@@ -162,13 +162,15 @@ impl Cluster {
             let mut exit_windows = self.exit_windows.iter();
             let may_exit = exit_windows.any(|window| window.node == index && window.to.is_none());
             let node = &mut self.nodes[index];
-            if let Some(how) = node.exited()?
+            if let Some(exit_status) = node.exited()?
                 && !may_exit
             {
                 let tail = node.log_tail();
                 let last: Vec<&str> = tail.lines().rev().take(3).collect();
-                self.unexpected_errors
-                    .push(format!("{how}, without being killed: {}", last.join(" / ")));
+                self.unexpected_errors.push(format!(
+                    "{exit_status}, without being killed: {}",
+                    last.join(" / ")
+                ));
             }
             if !node.is_running() {
                 // The fault is over, so the first restart must succeed.

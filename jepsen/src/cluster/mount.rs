@@ -1,6 +1,6 @@
 //! A disk that supports power losses: an ext4 image on a loop device, shut down with `EXT4_IOC_SHUTDOWN`.
 //!
-//! After the cut all reads and writes fail, and unsynced data in the page cache is gone after the next mount. The
+//! After the shutdown all reads and writes fail, and unsynced data in the page cache is gone after the next mount. The
 //! journal commit interval is five minutes, so almost nothing survives by chance. This does not model torn sectors,
 //! reordered writes, or the loss of direct I/O. The simulated disk does.
 
@@ -11,24 +11,24 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 
-/// How the file system is shut down.
+/// How the file system is shut down: the `EXT4_GOING_FLAGS_*` constants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cut {
+pub(crate) enum ShutdownMode {
     /// Nothing is flushed, not even the journal, as in a power loss.
-    Hard = 2,
+    NoLogFlush = 2,
     /// The open journal transaction is flushed, so unsynced names and sizes survive.
-    JournalFirst = 1,
+    LogFlush = 1,
     /// Everything is flushed, as if the kernel stopped between two writes.
-    AllFirst = 0,
+    Default = 0,
 }
 
 /// Issues `EXT4_IOC_SHUTDOWN` for each input line. It stays running because Python is slow to start.
 const SHUTDOWN_SCRIPT: &str = "\
 import fcntl, os, struct, sys
 for line in sys.stdin:
-    how, path = line.rstrip('\\n').split(' ', 1)
+    mode, path = line.rstrip('\\n').split(' ', 1)
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    fcntl.ioctl(fd, 0x8004587D, struct.pack('I', int(how)))
+    fcntl.ioctl(fd, 0x8004587D, struct.pack('I', int(mode)))
     os.close(fd)
     print('cut', flush=True)
 ";
@@ -56,8 +56,9 @@ pub(crate) fn unsupported_reason() -> Option<String> {
         Err(error) => return Some(error.to_string()),
     };
     let mount = dir.path().join("probe");
-    let tried = Disk::new(dir.path(), &mount, 8 << 20).and_then(|mut disk| disk.cut(Cut::Hard));
-    tried.err().map(|error| format!("{error:#}"))
+    let result = Disk::new(dir.path(), &mount, 8 << 20)
+        .and_then(|mut disk| disk.cut(ShutdownMode::NoLogFlush));
+    result.err().map(|error| format!("{error:#}"))
 }
 
 impl Disk {
@@ -73,8 +74,8 @@ impl Disk {
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot start python3")?;
-        let stdin = helper.stdin.take().context("a pipe")?;
-        let stdout = BufReader::new(helper.stdout.take().context("a pipe")?);
+        let stdin = helper.stdin.take().context("stdin is not piped")?;
+        let stdout = BufReader::new(helper.stdout.take().context("stdout is not piped")?);
         // If the mount fails, dropping the disk cleans up.
         let disk = Disk {
             image,
@@ -89,9 +90,9 @@ impl Disk {
     }
 
     /// Cuts the power. Afterwards every access fails.
-    pub(crate) fn cut(&mut self, how: Cut) -> anyhow::Result<()> {
-        let how = how as u32;
-        writeln!(self.stdin, "{how} {}", self.mount.display())?;
+    pub(crate) fn cut(&mut self, mode: ShutdownMode) -> anyhow::Result<()> {
+        let mode = mode as u32;
+        writeln!(self.stdin, "{mode} {}", self.mount.display())?;
         let mut reply = String::new();
         self.stdout.read_line(&mut reply)?;
         ensure!(reply == "cut\n", "failed to shut down the file system");
@@ -120,9 +121,9 @@ impl Disk {
     }
 
     fn unmount(&self) -> anyhow::Result<()> {
-        let since = Instant::now();
+        let start = Instant::now();
         while let Err(error) = run(Command::new("umount").arg(&self.mount)) {
-            if since.elapsed() > UNMOUNT_TIMEOUT {
+            if start.elapsed() > UNMOUNT_TIMEOUT {
                 bail!(error);
             }
             std::thread::sleep(Duration::from_millis(20));

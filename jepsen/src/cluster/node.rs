@@ -167,22 +167,26 @@ impl Node {
     /// Sends SIGTERM and waits for a clean exit. Returns the evidence.
     pub(crate) fn terminate(&mut self) -> anyhow::Result<String> {
         self.signal(Signal::TERM)?;
-        let how = self.wait_for_exit()?;
+        let exit_status = self.wait_for_exit()?;
         // etcd cleans up, and then re-raises the signal.
-        let is_clean = how.contains("exit status: 0") || how.contains("signal: 15");
-        ensure!(is_clean, "after SIGTERM, {how}:\n{}", self.log_tail());
-        Ok(format!("{how} after SIGTERM"))
+        let is_clean = exit_status.contains("exit status: 0") || exit_status.contains("signal: 15");
+        ensure!(
+            is_clean,
+            "after SIGTERM, {exit_status}:\n{}",
+            self.log_tail()
+        );
+        Ok(format!("{exit_status} after SIGTERM"))
     }
 
     /// Waits for the process to exit, and returns a description of its exit.
     pub(crate) fn wait_for_exit(&mut self) -> anyhow::Result<String> {
-        let since = Instant::now();
+        let start = Instant::now();
         loop {
-            if let Some(how) = self.exited()? {
-                return Ok(how);
+            if let Some(exit_status) = self.exited()? {
+                return Ok(exit_status);
             }
             ensure!(
-                since.elapsed() < EXIT_TIMEOUT,
+                start.elapsed() < EXIT_TIMEOUT,
                 "{} did not exit:\n{}",
                 self.name(),
                 self.log_tail()
@@ -237,10 +241,10 @@ impl Node {
     }
 
     fn wait_for_state(&self, is_expected: impl Fn(char) -> bool) -> anyhow::Result<()> {
-        let since = Instant::now();
+        let start = Instant::now();
         while !is_expected(self.state()?) {
             ensure!(
-                since.elapsed() < SIGNAL_TIMEOUT,
+                start.elapsed() < SIGNAL_TIMEOUT,
                 "{} does not react to the signal",
                 self.name()
             );

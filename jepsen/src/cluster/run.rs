@@ -181,7 +181,7 @@ pub(super) async fn start_cluster(
 }
 
 async fn wait_until_serving(world: &World, cluster: &mut Cluster) -> anyhow::Result<()> {
-    let since = Instant::now();
+    let start = Instant::now();
     for node in world.members() {
         loop {
             let mut connection =
@@ -195,10 +195,10 @@ async fn wait_until_serving(world: &World, cluster: &mut Cluster) -> anyhow::Res
             }
             let ended = cluster.nodes[node].exited()?;
             ensure!(
-                ended.is_none() && since.elapsed() < START_TIMEOUT,
+                ended.is_none() && start.elapsed() < START_TIMEOUT,
                 "{} does not serve ({}):\n{}",
                 name(node),
-                ended.unwrap_or_else(|| format!("after {:?}", since.elapsed())),
+                ended.unwrap_or_else(|| format!("after {:?}", start.elapsed())),
                 cluster.nodes[node].log_tail()
             );
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -21,7 +21,7 @@ pub(crate) fn run_with_input(line: &str, input: &str) -> anyhow::Result<String> 
         .stderr(Stdio::piped())
         .spawn()
         .with_context(|| format!("cannot run `{program}`: install it first"))?;
-    let mut stdin = child.stdin.take().context("a pipe")?;
+    let mut stdin = child.stdin.take().context("stdin is not piped")?;
     stdin.write_all(input.as_bytes())?;
     drop(stdin);
     let output = child.wait_with_output()?;

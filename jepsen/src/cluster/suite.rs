@@ -77,7 +77,7 @@ pub(crate) fn suite(
         }
     }
     let items = plan(&kinds, minutes);
-    let since = Instant::now();
+    let start = Instant::now();
     let mut entries = Vec::new();
     let count = items.len();
     for (number, item) in items.into_iter().enumerate() {
@@ -96,7 +96,7 @@ pub(crate) fn suite(
             coverage_gaps: vec![format!("the run failed: {error:#}")],
             ..Verdict::default()
         });
-        row(&config, &verdict, since.elapsed());
+        row(&config, &verdict, start.elapsed());
         entries.push(Entry {
             dir: run_dir,
             config,

@@ -94,11 +94,11 @@ impl Cluster {
 
     /// Starts a member's process without waiting for it or adding it to `nodes`.
     pub fn launch(&self, index: usize) -> Node {
-        self.launch_under(&[], index, &[])
+        self.launch_with_wrapper(&[], index, &[])
     }
 
     /// Like [`Self::launch`], with additional flags. `wrapper` is a command that execs the member.
-    pub fn launch_under(&self, wrapper: &[&str], index: usize, flags: &[&str]) -> Node {
+    pub fn launch_with_wrapper(&self, wrapper: &[&str], index: usize, flags: &[&str]) -> Node {
         let members = NAMES.iter().zip(&self.peers);
         let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
         let mut command = command(wrapper, &self.program);

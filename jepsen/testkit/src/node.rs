@@ -44,11 +44,11 @@ impl Node {
 
     /// Like [`Self::start`], with additional flags.
     pub fn start_with(data_dir: &Path, flags: &[&str]) -> Self {
-        Self::start_under(&[], data_dir, flags)
+        Self::start_with_wrapper(&[], data_dir, flags)
     }
 
     /// Like [`Self::start_with`], but through `wrapper`, a command that execs the node.
-    pub fn start_under(wrapper: &[&str], data_dir: &Path, flags: &[&str]) -> Self {
+    pub fn start_with_wrapper(wrapper: &[&str], data_dir: &Path, flags: &[&str]) -> Self {
         let mut node = Self::launch(wrapper, data_dir, flags);
         node.wait_for_log(READY);
         node
@@ -162,7 +162,7 @@ impl Node {
     }
 
     /// Returns the lines logged so far that contain `needle`.
-    pub fn logged(&mut self, needle: &str) -> Vec<&String> {
+    pub fn logs_containing(&mut self, needle: &str) -> Vec<&String> {
         self.seen.extend(self.log.try_iter());
         let lines = self.seen.iter();
         lines.filter(|line| line.contains(needle)).collect()

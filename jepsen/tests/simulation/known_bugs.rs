@@ -160,7 +160,7 @@ fn compact_crash_revision() {
             store.compact(revision);
             store.engine.flush().unwrap();
             let mut gc = GarbageCollector::new(store.machine.reader());
-            gc.raise_horizon().unwrap();
+            gc.advance_horizon().unwrap();
             for _ in 0..steps {
                 gc.step(1).unwrap();
             }
@@ -257,7 +257,7 @@ fn txn_compacted_deterministic() {
             if nth == 1 {
                 store.engine.flush().unwrap();
                 let mut gc = GarbageCollector::new(store.machine.reader());
-                gc.raise_horizon().unwrap();
+                gc.advance_horizon().unwrap();
                 while !gc.step(1).unwrap().is_done {}
             }
             let response = store.apply(read_and_write(revision));
@@ -303,7 +303,7 @@ fn storage_panic_scan() {
             store.compact(revision);
             store.engine.flush().unwrap();
             let mut gc = GarbageCollector::new(store.machine.reader());
-            gc.raise_horizon().unwrap();
+            gc.advance_horizon().unwrap();
             while !gc.step(10).unwrap().is_done {}
             store.engine.compact(&mut |_| true);
         }

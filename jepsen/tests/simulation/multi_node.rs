@@ -38,7 +38,7 @@ fn run_seeds(test: &str, run: fn(Plan) -> Result<Report, Violation>) -> Total {
     let seeds = seeds(from_env("SEEDS").unwrap_or(SEEDS));
     let verbose = from_env("SEED").is_some();
     let keep_going = std::env::var_os("KEEP_GOING").is_some();
-    let since = Instant::now();
+    let start = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let is_over = AtomicBool::new(false);
     let failures = Mutex::new(Vec::new());
@@ -70,7 +70,7 @@ fn run_seeds(test: &str, run: fn(Plan) -> Result<Report, Violation>) -> Total {
                             }
                         }
                         Err(violation) => {
-                            eprintln!("SEED={seed} after {:.1?}: {violation}", since.elapsed());
+                            eprintln!("SEED={seed} after {:.1?}: {violation}", start.elapsed());
                             let mut failures =
                                 failures.lock().expect("no run panics under the lock");
                             failures.push(seed);
@@ -84,7 +84,7 @@ fn run_seeds(test: &str, run: fn(Plan) -> Result<Report, Violation>) -> Total {
     let not_poisoned = "no run panics under the lock";
     let failures = failures.into_inner().expect(not_poisoned);
     let total = total.into_inner().expect(not_poisoned);
-    eprintln!("{seeds:?} in {:.1?}: {total:?}", since.elapsed());
+    eprintln!("{seeds:?} in {:.1?}: {total:?}", start.elapsed());
     assert!(
         failures.is_empty(),
         "{} of {} seeds failed: {failures:?}; replay one with\n  SEED={} cargo test -p holdfast-jepsen --test simulation multi_node::{test} -- --nocapture",
@@ -129,10 +129,10 @@ fn run_with_slow_network(time: Duration) {
         seed: seed(),
         verbose: false,
     };
-    let since = Instant::now();
+    let start = Instant::now();
     let report = run_slow(plan, Duration::from_millis(50), time);
     let report = report.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
-    eprintln!("{:?}, in {:.1?}", report.counts, since.elapsed());
+    eprintln!("{:?}, in {:.1?}", report.counts, start.elapsed());
     assert_eq!(report.coverage.terms, 1);
     assert!(
         report.counts.acknowledged > time.as_secs(),
@@ -180,10 +180,10 @@ fn paused_leader_confirms_leadership_before_renewing_a_lease() {
         seed: seed(),
         verbose: false,
     };
-    let since = Instant::now();
+    let start = Instant::now();
     let done = stale_leader::paused(plan, 100);
     done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
-    eprintln!("in {:.1?}", since.elapsed());
+    eprintln!("in {:.1?}", start.elapsed());
 }
 
 #[test]

@@ -25,7 +25,7 @@ fn plan(seed: u64) -> Plan {
 #[test]
 fn invariants_hold_across_a_thousand_crashes() {
     let seeds = seeds(from_env("RUNS").unwrap_or(RUNS));
-    let since = Instant::now();
+    let start = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let failures = Mutex::new(Vec::new());
     let total = Mutex::new((Coverage::default(), 0, 0));
@@ -73,7 +73,7 @@ fn invariants_hold_across_a_thousand_crashes() {
     let (coverage, acknowledged, steps) = total.into_inner().unwrap();
     eprintln!(
         "{seeds:?}: {acknowledged} acknowledged writes, {steps} steps in {:.1?}: {coverage:?}",
-        since.elapsed()
+        start.elapsed()
     );
     if seeds.end - seeds.start >= RUNS {
         assert!(coverage.crashes >= 1_000, "{coverage:?}");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use holdfast_net::offload::{CallerStatus, Offload};
+use holdfast_net::offload::{CancellationFlag, Offload};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -86,10 +86,10 @@ impl LocalClient {
         let view = self.node.read(&self.request_context(), access, false).await;
         let view = view.map_err(call_error)?;
         let mut revision = view.revision;
-        let inline = self
-            .node
-            .reader()
-            .range_within(&view, request, MAX_INLINE_READ_COST, &|| true);
+        let inline =
+            self.node
+                .reader()
+                .range_with_budget(&view, request, MAX_INLINE_READ_COST, &|| true);
         drop(view);
         let result = match inline {
             Ok(Ok(Some(output))) => Ok(Ok(output)),
@@ -97,7 +97,7 @@ impl LocalClient {
             Ok(Ok(None)) => {
                 self.node.metrics().lock_queue_scans.inc();
                 let (reader, request) = (self.node.reader().clone(), request.clone());
-                let scan = move |_: &CallerStatus| {
+                let scan = move |_: &CancellationFlag| {
                     let view = reader.view();
                     (view.revision, reader.range(&view, &request))
                 };

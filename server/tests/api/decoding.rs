@@ -127,8 +127,8 @@ fn is_accepted(manifest: &Manifest, format: Format, body: &[u8]) -> bool {
     let errors = holdfast_machinery::strategy::validate_update(resource, &filled, &filled, "");
     assert!(errors.is_empty(), "updated with itself: {errors:?}");
     let mut stored = object.clone();
-    conversion::to_stored(resource, &mut stored);
-    conversion::to_served(resource, &mut stored);
+    conversion::to_storage_version(resource, &mut stored);
+    conversion::to_served_version(resource, &mut stored);
     assert_eq!(stored, object, "stored and served");
     true
 }

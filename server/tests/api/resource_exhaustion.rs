@@ -76,7 +76,7 @@ fn idle_connections_are_evicted_but_active_ones_are_kept() {
     const IDLE: usize = 300;
     let low_fd_limit = ["prlimit", "--nofile=600:600"];
     let dir = TempDir::new().unwrap();
-    let node = Node::start_under(&low_fd_limit, dir.path(), &[]);
+    let node = Node::start_with_wrapper(&low_fd_limit, dir.path(), &[]);
     let watch = r#"{"create_request":{"key":"YQ=="}}"#;
     let mut watch = http1::open(&node.endpoint, "POST", "/v3/watch", &[], watch);
     assert_eq!(http1::head(&mut watch).0, 200);

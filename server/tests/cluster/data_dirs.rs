@@ -7,7 +7,7 @@ use std::process::Command;
 use holdfast_state::StateEngine as _;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{Batch, Step};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_testkit::{Cluster, Node, Signal, check, eventually, http};
 
 use crate::clients::Clients as _;
@@ -118,7 +118,7 @@ impl Scenario {
     /// Starts the victim and the member that lacks the latest write.
     fn start_without_the_leader(&mut self, flags: &[&str]) {
         let third = self.cluster.launch(self.third);
-        let victim = self.cluster.launch_under(&[], self.victim, flags);
+        let victim = self.cluster.launch_with_wrapper(&[], self.victim, flags);
         self.cluster.nodes[self.third] = Some(third);
         self.cluster.nodes[self.victim] = Some(victim);
     }
@@ -138,7 +138,7 @@ impl Scenario {
         );
         let third = self.cluster.node(self.third);
         assert!(
-            third.logged("ready to serve").is_empty(),
+            third.logs_containing("ready to serve").is_empty(),
             "the member should have no quorum"
         );
         self.cluster.restart(self.leader);
@@ -232,7 +232,7 @@ fn corrupt(data_dir: &Path) {
     let engine = RocksEngine::open(&dir, &RocksOptions::default()).unwrap();
     let mut found = None;
     engine
-        .scan(Family::Kv, b"damaged", None, &mut |key, value, _| {
+        .scan(ColumnFamily::Kv, b"damaged", None, &mut |key, value, _| {
             found = Some((key.to_vec(), value.to_vec()));
             Step::Stop
         })
@@ -242,7 +242,7 @@ fn corrupt(data_dir: &Path) {
     *value.last_mut().unwrap() ^= 1;
     let mut batch = Batch::default();
     batch.put(
-        Family::Kv,
+        ColumnFamily::Kv,
         |out| out.extend_from_slice(&key),
         |out| out.extend_from_slice(&value),
     );

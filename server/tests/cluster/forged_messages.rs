@@ -317,7 +317,12 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
     }
     for (index, name) in NAMES.iter().enumerate() {
         assert!(!cluster.node(index).has_exited(), "{name} has exited");
-        assert!(cluster.node(index).logged("is quarantined").is_empty());
+        assert!(
+            cluster
+                .node(index)
+                .logs_containing("is quarantined")
+                .is_empty()
+        );
     }
     cluster.wait_for_consistency().await;
     for index in 0..NAMES.len() {

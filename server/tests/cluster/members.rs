@@ -467,7 +467,7 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
     let leader = cluster.leader();
     // Upgrade the leader first. The other members can still install its snapshot.
     assert!(cluster.nodes[leader].take().unwrap().terminate().success());
-    cluster.nodes[leader] = Some(cluster.launch_under(NEXT_VERSION, leader, &[]));
+    cluster.nodes[leader] = Some(cluster.launch_with_wrapper(NEXT_VERSION, leader, &[]));
     cluster.await_ready(leader);
     cluster.move_leader(leader).await;
     let lagging = (leader + 1) % NAMES.len();
@@ -527,7 +527,7 @@ fn a_peer_of_another_cluster_is_rejected_and_logged_once() {
     );
     cluster.node(0).wait_for_log("rejected a peer");
     std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(cluster.node(0).logged("rejected a peer").len(), 1);
+    assert_eq!(cluster.node(0).logs_containing("rejected a peer").len(), 1);
     drop(foreign);
 }
 
@@ -565,8 +565,8 @@ async fn an_unknown_peer_is_rejected_and_logged_once() {
     }
     let node = cluster.node(0);
     node.wait_for_log("rejected a peer");
-    assert_eq!(node.logged("rejected a peer").len(), 1);
-    assert_eq!(node.logged("not in the member table").len(), 1);
+    assert_eq!(node.logs_containing("rejected a peer").len(), 1);
+    assert_eq!(node.logs_containing("not in the member table").len(), 1);
 }
 
 /// A lease with the key [`Self::KEY`] attached.

@@ -160,7 +160,10 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     tokio::time::sleep(QUIET_PERIOD).await;
     reader.put("beside", "value").await.unwrap();
     assert_eq!(reader.status().await.unwrap().raft_term, term);
-    assert!(old.logged("ready to serve client requests").is_empty());
+    assert!(
+        old.logs_containing("ready to serve client requests")
+            .is_empty()
+    );
     drop(old);
 
     // A new member with an empty data directory takes over its name and address.
@@ -174,7 +177,7 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     let members =
         [survivor, returning].map(|index| format!("{}={}", NAMES[index], cluster.peers[index]));
     let members = format!("--initial-cluster={}", members.join(","));
-    let mut new = cluster.launch_under(
+    let mut new = cluster.launch_with_wrapper(
         &[],
         returning,
         &["--initial-cluster-state=existing", &members],

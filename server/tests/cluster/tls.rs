@@ -215,7 +215,7 @@ async fn rejected_member_rejoins_once_its_certificate_is_fixed() {
         rejected.wait_for_log("ready to serve client requests");
         cluster.nodes[2] = Some(rejected);
         cluster.wait_for_consistency().await;
-        assert!(cluster.node(2).logged("quarantined").is_empty());
+        assert!(cluster.node(2).logs_containing("quarantined").is_empty());
         cluster.kill(2);
     }
 }

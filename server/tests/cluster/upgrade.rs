@@ -106,7 +106,7 @@ fn replace(cluster: &mut Cluster, index: usize, version: &[&str], is_killed: boo
     } else {
         assert!(node.terminate().success(), "the member had already exited");
     }
-    cluster.nodes[index] = Some(cluster.launch_under(version, index, &[]));
+    cluster.nodes[index] = Some(cluster.launch_with_wrapper(version, index, &[]));
     cluster.await_ready(index);
 }
 

@@ -164,7 +164,10 @@ fn node_starts_with_the_debian_service_environment() {
     let mut node = Node::spawn(&mut command, client, &data_dir);
     node.wait_for_log("ready to serve client requests");
     assert_eq!(http::get(&node.endpoint, "/health").status, 200);
-    assert!(!node.logged(r#""name":"debian""#).is_empty());
-    assert!(node.logged("unrecognized environment variable").is_empty());
+    assert!(!node.logs_containing(r#""name":"debian""#).is_empty());
+    assert!(
+        node.logs_containing("unrecognized environment variable")
+            .is_empty()
+    );
     assert!(data_dir.join("member").exists());
 }

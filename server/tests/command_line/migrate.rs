@@ -65,7 +65,7 @@ done
 ];
 
 /// Writes pods, a leased key, and history that is compacted at revision 10.
-const FILL: &str = "
+const POPULATE: &str = "
 LEASE=$(etcdctl lease grant 3600 | cut -d' ' -f2)
 for text in first second; do
   for pod in {1..9}; do etcdctl put /registry/pods/default/$pod $text; done
@@ -142,7 +142,7 @@ impl Kubelet {
             // This is shown if the test fails.
             for (name, pod) in &mut pods {
                 let Some((_, process)) = pod else { continue };
-                let log = process.logged("");
+                let log = process.logs_containing("");
                 for line in &log[log.len().saturating_sub(20)..] {
                     eprintln!("{} {name}: {line}", machine.display());
                 }
@@ -160,10 +160,10 @@ impl Kubelet {
         if pod.as_ref().map_or("", |(running, _)| running.as_str()) == manifest {
             return;
         }
-        let mark = machine.join("running").join(name);
+        let marker = machine.join("running").join(name);
         if let Some((_, process)) = pod.take() {
             process.terminate();
-            fs::remove_file(&mark).unwrap();
+            fs::remove_file(&marker).unwrap();
         }
         if manifest.is_empty() {
             return;
@@ -178,7 +178,7 @@ impl Kubelet {
         // Otherwise membership changes are rejected until the members have been connected for five seconds.
         command.env("ETCD_STRICT_RECONFIG_CHECK", "false");
         command.args(arguments(&manifest));
-        fs::write(&mark, "").unwrap();
+        fs::write(&marker, "").unwrap();
         let process = Node::spawn(&mut command, String::new(), machine);
         *pod = Some((manifest, process));
     }
@@ -384,7 +384,7 @@ fn migration_guide_commands_work_and_preserve_the_data() {
     let to_etcd_steps = [stop, save, to_etcd, compare];
 
     resume(&mut machines, prepare);
-    machines[0].run(FILL);
+    machines[0].run(POPULATE);
     run_block(&mut machines, rehearse);
 
     move_data(&mut machines, to_holdfast_steps);

@@ -70,7 +70,7 @@ fn api_with_a_plaintext_peer_port_requires_insecure_peers() {
     let mut rejected = Node::launch(&[], dir.path(), &flags);
     assert!(!rejected.becomes_ready());
     rejected.wait_for_log("--insecure-peers");
-    Node::start_under(&["env", "HOLDFAST_INSECURE_PEERS=true"], dir.path(), &flags);
+    Node::start_with_wrapper(&["env", "HOLDFAST_INSECURE_PEERS=true"], dir.path(), &flags);
 }
 
 #[test]

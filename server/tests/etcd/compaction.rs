@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{StateEngine, Step};
 use holdfast_state::schema;
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_testkit::{Node, eventually, eventually_async, http};
 use tonic::{Code, Request};
 
@@ -51,7 +51,7 @@ fn disk(data: &Path, before: i64) -> Disk {
     let engine = RocksEngine::open(&data.join("member/db"), &RocksOptions::default()).unwrap();
     let (mut tombstones, mut changes) = (0, 0);
     engine
-        .scan(Family::Kv, &[], None, &mut |key, value, _| {
+        .scan(ColumnFamily::Kv, &[], None, &mut |key, value, _| {
             let revision = schema::split_kv_key(key).unwrap().mod_revision;
             let is_delete = schema::kv_op(value).unwrap() == schema::Op::Delete;
             tombstones += usize::from(is_delete && revision < before);
@@ -59,7 +59,7 @@ fn disk(data: &Path, before: i64) -> Disk {
         })
         .unwrap();
     engine
-        .scan(Family::Changelog, &[], None, &mut |key, _, _| {
+        .scan(ColumnFamily::Changelog, &[], None, &mut |key, _, _| {
             changes += usize::from(schema::log_key(key).unwrap().0 < before);
             Step::Next
         })

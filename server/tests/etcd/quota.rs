@@ -250,7 +250,7 @@ async fn concurrent_writers_do_not_exceed_the_quota() {
     wait_for_flush(&client).await;
     assert_eq!(alarms(&client).await.len(), 1);
     node.wait_for_log("the database has reached its quota");
-    let lines = node.logged("the database has reached its quota");
+    let lines = node.logs_containing("the database has reached its quota");
     assert_eq!(
         lines.len(),
         1,

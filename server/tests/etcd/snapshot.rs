@@ -727,7 +727,7 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
             .await
             .unwrap();
         assert_eq!(&*client.get("key").await.unwrap().unwrap().value, b"saved");
-        assert!(node.logged("quarantined").is_empty());
+        assert!(node.logs_containing("quarantined").is_empty());
     }
 }
 

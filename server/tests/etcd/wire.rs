@@ -385,7 +385,7 @@ async fn a_put_on_a_slow_disk_fails_at_the_clients_deadline() {
     // The first start creates files. Its syncs must not be delayed.
     assert!(Node::start(&data).terminate().success());
     let wrapper = traced("inject=fdatasync:delay_enter=2000000:when=30+");
-    let node = Node::start_under(&wrapper, &data, &[]);
+    let node = Node::start_with_wrapper(&wrapper, &data, &[]);
     let mut connection = Connection::new(&node).await;
     for _ in 0..40 {
         let body = Body::complete(framed(&put("a")));

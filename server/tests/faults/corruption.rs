@@ -13,10 +13,10 @@ use serde_json::Value;
 
 /// Starts a node that must fail, checks that it logs exactly one fatal error, and returns that error.
 fn startup_error(data: &Path) -> String {
-    startup_error_under(&[], data)
+    startup_error_with_wrapper(&[], data)
 }
 
-fn startup_error_under(wrapper: &[&str], data: &Path) -> String {
+fn startup_error_with_wrapper(wrapper: &[&str], data: &Path) -> String {
     let (code, log) = Node::launch(wrapper, data, &[]).wait();
     let text = log.join("\n");
     assert_eq!(code, Some(1), "{text}");
@@ -453,7 +453,7 @@ fn read_only_data_dir_is_rejected_with_a_one_line_reason() {
     };
     let data = read_only.join("data");
     assert_contains_all(
-        &startup_error_under(wrapper, &data),
+        &startup_error_with_wrapper(wrapper, &data),
         &[
             &format!("{} is not writable for this user", data.display()),
             "change its owner to the user that runs holdfast, or choose another directory (--data-dir)",
@@ -476,7 +476,7 @@ async fn a_failed_sync_stops_the_node_and_nothing_is_acknowledged_after_it() {
     // The first start creates files. Its syncs must not fail.
     assert!(Node::start(&data).terminate().success());
     let wrapper = traced("inject=fdatasync:error=EIO:when=30+");
-    let node = Node::start_under(&wrapper, &data, &[]);
+    let node = Node::start_with_wrapper(&wrapper, &data, &[]);
     let client = connect(&node).await;
     // Use enough clients that some are always waiting for a sync.
     let puts = (0..8).map(|writer| {

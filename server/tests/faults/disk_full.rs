@@ -283,7 +283,8 @@ async fn writes_that_slip_past_the_space_check_wait_and_no_acknowledged_one_is_l
     }
     eprintln!(
         "writes that hit the full disk: {} lines",
-        node.logged("a write is blocked on a full disk").len()
+        node.logs_containing("a write is blocked on a full disk")
+            .len()
     );
     drop(client);
     node.kill();

@@ -100,7 +100,10 @@ async fn node_killed_after_a_snapshot_install_restarts_with_the_new_state() {
     drop(node);
 
     let mut node = Node::start(&two);
-    assert!(node.logged("continue after the snapshot").is_empty());
+    assert!(
+        node.logs_containing("continue after the snapshot")
+            .is_empty()
+    );
     let client = connect(&node).await;
     let all = client.list(Keys::all()).await.unwrap();
     assert_eq!(all.kvs.len(), 51);

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine, Visitor};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::{ChangeSet, StoreError};
 use holdfast_store::internal::watch::Options;
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ impl FailingEngine {
 impl StateEngine for FailingEngine {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -45,7 +45,7 @@ impl StateEngine for FailingEngine {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -66,8 +66,8 @@ impl StateEngine for FailingEngine {
         self.engine.durable_meta(key)
     }
 
-    fn set_horizon(&self, revision: i64) {
-        self.engine.set_horizon(revision);
+    fn set_gc_horizon(&self, revision: i64) {
+        self.engine.set_gc_horizon(revision);
     }
 
     fn compact_all(&self) -> Result<(), StoreError> {
@@ -87,11 +87,11 @@ impl StateEngine for FailingEngine {
     }
 }
 
-/// Collects the faults that the hub reports.
+/// Collects the errors that the hub reports.
 #[derive(Clone, Default)]
-struct FaultLog(Arc<Mutex<Vec<String>>>);
+struct ErrorLog(Arc<Mutex<Vec<String>>>);
 
-impl FaultLog {
+impl ErrorLog {
     fn subscribe(&self, harness: &Harness) {
         let reported = self.0.clone();
         harness
@@ -114,7 +114,7 @@ fn a_read_error_in_the_history_ends_all_streams_and_is_reported_once() {
     let mut live = Client::new(&harness);
     assert!(live.exchange(&mut harness).is_empty());
     harness.hub.publish(sets);
-    let (early, late) = (FaultLog::default(), FaultLog::default());
+    let (early, late) = (ErrorLog::default(), ErrorLog::default());
     early.subscribe(&harness);
 
     engine.fails.store(true, Ordering::SeqCst);

@@ -28,21 +28,21 @@ pub struct Offload {
 
 /// Lets the blocking thread check whether its caller has been cancelled.
 #[derive(Clone)]
-pub struct CallerStatus(Arc<AtomicBool>);
+pub struct CancellationFlag(Arc<AtomicBool>);
 
-impl CallerStatus {
-    /// Returns whether the caller is still waiting for the result.
-    pub fn is_waiting(&self) -> bool {
+impl CancellationFlag {
+    /// Returns whether the caller has been cancelled.
+    pub fn is_cancelled(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 /// Dropped with the caller's future.
-struct CallerGuard(CallerStatus);
+struct CancelOnDrop(CancellationFlag);
 
-impl Drop for CallerGuard {
+impl Drop for CancelOnDrop {
     fn drop(&mut self) {
-        self.0.0.store(false, Ordering::Relaxed);
+        self.0.0.store(true, Ordering::Relaxed);
     }
 }
 
@@ -59,7 +59,7 @@ impl Offload {
     pub async fn run<T: Send + 'static>(
         &self,
         max_wait: Option<Duration>,
-        read: impl FnOnce(&CallerStatus) -> T + Send + 'static,
+        read: impl FnOnce(&CancellationFlag) -> T + Send + 'static,
     ) -> Result<T, OffloadError> {
         let permit = self.permits.clone().acquire_owned();
         let permit = match max_wait {
@@ -70,16 +70,16 @@ impl Offload {
         };
         // The semaphore is never closed.
         let permit = permit.map_err(|_| OffloadError::Stopped)?;
-        let caller = CallerGuard(CallerStatus(Arc::new(AtomicBool::new(true))));
-        let status = caller.0.clone();
-        let done = spawn_blocking(move || {
-            let read = read(&status);
+        let guard = CancelOnDrop(CancellationFlag(Arc::new(AtomicBool::new(false))));
+        let flag = guard.0.clone();
+        let task = spawn_blocking(move || {
+            let result = read(&flag);
             // A read holds its permit until it returns, even if its caller has been cancelled.
             drop(permit);
-            read
+            result
         });
         // An error means that the runtime is shutting down, or that the read panicked, which has been logged.
-        done.await.map_err(|_| OffloadError::Stopped)
+        task.await.map_err(|_| OffloadError::Stopped)
     }
 }
 
@@ -97,9 +97,9 @@ mod tests {
         let first = tokio::spawn({
             let offload = offload.clone();
             async move {
-                let reading = offload.run(None, move |status| {
+                let reading = offload.run(None, move |caller| {
                     started.send(()).unwrap();
-                    while status.is_waiting() {
+                    while !caller.is_cancelled() {
                         std::thread::sleep(Duration::from_millis(1));
                     }
                     ended.send(()).unwrap();
@@ -114,7 +114,7 @@ mod tests {
             .unwrap();
         let timed_out = offload.run(Some(Duration::from_millis(20)), |_| ());
         assert_eq!(timed_out.await, Err(OffloadError::Timeout));
-        let second = offload.run(None, |status| status.is_waiting());
+        let second = offload.run(None, |caller| !caller.is_cancelled());
         let mut second = std::pin::pin!(second);
         let early = timeout(Duration::from_millis(20), second.as_mut()).await;
         assert!(early.is_err(), "two reads ran concurrently");

@@ -56,7 +56,7 @@ impl Store {
             id: MemberId(status.member_id),
             leader: MemberId::new(status.leader),
             term: status.term,
-            revision: Revision::reported(node.reader().view().revision),
+            revision: Revision::from_state(node.reader().view().revision),
             db_size: node.write_gate().quota.size(),
         })
     }

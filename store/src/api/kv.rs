@@ -166,10 +166,10 @@ impl<'a> IntoFuture for Range<'a> {
                 .await
                 .map_err(Error::from_read)?;
             let revision =
-                Revision::new(request.revision).unwrap_or(Revision::reported(view.revision));
+                Revision::new(request.revision).unwrap_or(Revision::from_state(view.revision));
             let is_count = request.count_only;
             let result = evaluate(handle, view, move |reader, view, work| {
-                reader.range_within(view, &request, work, &|| true)
+                reader.range_with_budget(view, &request, work, &|| true)
             })
             .await?;
             Ok(Page {
@@ -250,7 +250,7 @@ pub(super) fn delete_request(Keys { key, range_end }: Keys) -> DeleteRangeReques
 }
 
 pub(super) fn revision_of(header: Option<&ResponseHeader>) -> Revision {
-    Revision::reported(header.map_or(0, |header| header.revision))
+    Revision::from_state(header.map_or(0, |header| header.revision))
 }
 
 pub(super) fn unexpected_response() -> Error {

@@ -125,7 +125,7 @@ impl Store {
         }
         let revision = run_blocking(move || save::save(&handle, &path)).await?;
         revision
-            .map(Revision::reported)
+            .map(Revision::from_state)
             .map_err(|error| Error::new(ErrorKind::Io, error))
     }
 

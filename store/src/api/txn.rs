@@ -97,7 +97,7 @@ impl<'a> IntoFuture for Txn<'a> {
                     .await
                     .map_err(Error::from_read)?;
                 evaluate(handle, view, move |reader, view, work| {
-                    reader.txn_within(view, &request, work, &|| true)
+                    reader.txn_with_budget(view, &request, work, &|| true)
                 })
                 .await?
             } else {

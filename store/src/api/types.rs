@@ -33,7 +33,7 @@ impl Revision {
     }
 
     /// Wraps a revision that the state machine reported.
-    pub(super) fn reported(number: i64) -> Self {
+    pub(super) fn from_state(number: i64) -> Self {
         Self(number.max(1))
     }
 }
@@ -111,8 +111,8 @@ impl KeyValue {
         Self {
             key: kv.key,
             value: kv.value,
-            create_revision: Revision::reported(kv.create_revision),
-            mod_revision: Revision::reported(kv.mod_revision),
+            create_revision: Revision::from_state(kv.create_revision),
+            mod_revision: Revision::from_state(kv.mod_revision),
             version: kv.version.unsigned_abs(),
             lease: LeaseId::new(kv.lease),
         }

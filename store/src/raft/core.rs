@@ -135,7 +135,7 @@ impl Core {
             )),
             clock: parts.clock,
             is_auth_enabled: AtomicBool::new(parts.reader.view().auth.is_enabled()),
-            engine: Arc::new(parts.reader.swap_engine()),
+            engine: Arc::new(parts.reader.engine_handle()),
             reader: parts.reader,
             hub: parts.hub,
             databases: parts.databases,

@@ -70,7 +70,7 @@ impl Node {
 fn rewrite(node: &Node) -> Result<(), StoreError> {
     // Compacted history may be dropped only when the compaction is durable. So flush first, then rewrite.
     node.engine().flush()?;
-    GarbageCollector::new(node.reader().clone()).raise_horizon()?;
+    GarbageCollector::new(node.reader().clone()).advance_horizon()?;
     node.engine().compact_all()
 }
 

@@ -155,7 +155,7 @@ impl GcWorker {
             shared: handle.shared.clone(),
             collector: GarbageCollector::new(reader.clone()),
             compacted: reader.view().compact_revision,
-            engine: Arc::new(reader.swap_engine()),
+            engine: Arc::new(reader.engine_handle()),
             metrics,
             clock,
             on_error,
@@ -202,7 +202,7 @@ impl GcWorker {
             }
             due = Some(next);
         }
-        let horizon = self.collector.raise_horizon()?;
+        let horizon = self.collector.advance_horizon()?;
         self.shared.horizon.store(horizon, Ordering::Relaxed);
         if !self.step(now)? {
             return Ok(Some(now + self.options.sleep_interval));

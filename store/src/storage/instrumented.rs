@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use holdfast_state::StoreError;
 use holdfast_state::engine::checkpoint::Checkpoint;
-use holdfast_state::engine::{Batch, StateEngine, Verified, VerifyFrom, Visitor};
+use holdfast_state::engine::{Batch, StateEngine, VerifyPosition, VerifyProgress, Visitor};
 use holdfast_state::fs::{self, WalFs};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use tokio::sync::oneshot;
 
 use super::disk_monitor::DiskSpace;
@@ -122,7 +122,7 @@ impl<E: StateEngine> TimedEngine<E> {
 impl<E: StateEngine> StateEngine for TimedEngine<E> {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -131,7 +131,7 @@ impl<E: StateEngine> StateEngine for TimedEngine<E> {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -139,14 +139,14 @@ impl<E: StateEngine> StateEngine for TimedEngine<E> {
         self.engine.scan(family, from, to, visit)
     }
 
-    fn scan_once(
+    fn scan_uncached(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
     ) -> Result<(), StoreError> {
-        self.engine.scan_once(family, from, to, visit)
+        self.engine.scan_uncached(family, from, to, visit)
     }
 
     fn write(&self, batch: &Batch) -> Result<(), StoreError> {
@@ -173,8 +173,8 @@ impl<E: StateEngine> StateEngine for TimedEngine<E> {
         self.engine.durable_meta(key)
     }
 
-    fn set_horizon(&self, revision: i64) {
-        self.engine.set_horizon(revision);
+    fn set_gc_horizon(&self, revision: i64) {
+        self.engine.set_gc_horizon(revision);
     }
 
     fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
@@ -185,7 +185,7 @@ impl<E: StateEngine> StateEngine for TimedEngine<E> {
         self.engine.compact_all()
     }
 
-    fn verify(&self, from: &VerifyFrom, budget: u64) -> Result<Verified, StoreError> {
+    fn verify(&self, from: &VerifyPosition, budget: u64) -> Result<VerifyProgress, StoreError> {
         self.engine.verify(from, budget)
     }
 
@@ -256,10 +256,10 @@ mod tests {
         };
         engine.retry_on_full_disk(|| attempt(2)).unwrap();
         assert_eq!(attempts.replace(0), 2);
-        let since = Instant::now();
+        let start = Instant::now();
         let error = engine.retry_on_full_disk(|| attempt(u32::MAX)).unwrap_err();
         assert!(matches!(error, StoreError::OutOfSpace { .. }), "{error}");
-        assert!(since.elapsed() > engine.recovery_timeout && attempts.get() > 2);
+        assert!(start.elapsed() > engine.recovery_timeout && attempts.get() > 2);
         // During shutdown, there are no retries.
         space.stop();
         attempts.set(0);
@@ -282,11 +282,11 @@ mod tests {
         let (engine, mut closed) = open();
         let (other, _) = open();
         let mut batch = Batch::default();
-        batch.put(Family::Meta, |key| key.push(1), |value| value.push(2));
+        batch.put(ColumnFamily::Meta, |key| key.push(1), |value| value.push(2));
         engine.write(&batch).unwrap();
         let mut value = Vec::new();
         engine
-            .get(Family::Meta, &[1], &mut |found| {
+            .get(ColumnFamily::Meta, &[1], &mut |found| {
                 value.extend_from_slice(found)
             })
             .unwrap();

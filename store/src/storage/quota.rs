@@ -121,7 +121,7 @@ impl Quota {
 mod tests {
     use holdfast_state::engine::Batch;
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::schema::Family;
+    use holdfast_state::schema::ColumnFamily;
 
     use super::*;
 
@@ -129,7 +129,7 @@ mod tests {
         let engine = MemoryEngine::new();
         let mut batch = Batch::default();
         batch.put(
-            Family::Kv,
+            ColumnFamily::Kv,
             |key| key.push(1),
             |value| value.extend_from_slice(&vec![0; bytes - 1]),
         );

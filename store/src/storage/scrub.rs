@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_state::StateEngine;
-use holdfast_state::engine::VerifyFrom;
+use holdfast_state::engine::VerifyPosition;
 use holdfast_state::wal::{Wal, WalPosition};
 use parking_lot::{Condvar, Mutex};
 
@@ -42,7 +42,7 @@ impl ScrubHandle {
 
 /// Where the scrub continues.
 enum Position {
-    Engine(VerifyFrom),
+    Engine(VerifyPosition),
     Wal(WalPosition),
 }
 
@@ -80,7 +80,7 @@ impl Scrub {
             due: clock.now(),
             clock,
             rate: rate.max(1),
-            position: Position::Engine(VerifyFrom::default()),
+            position: Position::Engine(VerifyPosition::default()),
             handle: handle.clone(),
         };
         (scrub, handle)
@@ -103,7 +103,7 @@ impl Scrub {
                 let verified = verified.map_err(|error| error_chain(&error))?;
                 self.position = match verified.next {
                     Some(next) => Position::Wal(next),
-                    None => Position::Engine(VerifyFrom::default()),
+                    None => Position::Engine(VerifyPosition::default()),
                 };
                 (verified.bytes, verified.next.is_none())
             }

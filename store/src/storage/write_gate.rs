@@ -113,7 +113,7 @@ mod tests {
     };
     use holdfast_state::engine::Batch;
     use holdfast_state::engine::memory::MemoryEngine;
-    use holdfast_state::schema::Family;
+    use holdfast_state::schema::ColumnFamily;
 
     use super::*;
 
@@ -129,7 +129,7 @@ mod tests {
         let engine = MemoryEngine::new();
         let mut batch = Batch::default();
         batch.put(
-            Family::Kv,
+            ColumnFamily::Kv,
             |key| key.push(1),
             |value| value.resize(9_000, 0),
         );
@@ -142,7 +142,7 @@ mod tests {
         let check = |is_on| write_gate.check(&put(2_000), &engine, || is_on);
         assert!(matches!(check(false), WriteDecision::OverQuota));
         let mut batch = Batch::default();
-        batch.delete(Family::Kv, |key| key.push(1));
+        batch.delete(ColumnFamily::Kv, |key| key.push(1));
         engine.write(&batch).unwrap();
         assert!(
             matches!(check(true), WriteDecision::OverQuota),

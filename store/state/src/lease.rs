@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 
 use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::error::StoreError;
 use crate::types::lease_ttl::{LeaseTtl, Seconds};
 
@@ -64,7 +64,7 @@ impl Leases {
         let mut failure = None;
         let (start, revoke) = schema::lease_bounds();
         engine.scan(
-            Family::Meta,
+            ColumnFamily::Meta,
             &start,
             Some(&revoke),
             &mut |key, value, _| match schema::lease(key, value) {

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{Batch, StateEngine as _};
-use holdfast_state::schema::{self, Family};
+use holdfast_state::schema::{self, ColumnFamily};
 use holdfast_store::internal::storage::data_dir::existing_database;
 use holdfast_store::{Keys, Revision, Store};
 use tempfile::TempDir;
@@ -57,7 +57,7 @@ fn set_feature_level(data_dir: &Path, level: u32) {
     .unwrap();
     let mut batch = Batch::default();
     batch.put(
-        Family::Meta,
+        ColumnFamily::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
         |out| schema::put_feature_level(out, level),
     );

@@ -122,10 +122,10 @@ pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
 impl Shared {
     fn record_other(&self, event: &Event<'_>) -> Result<()> {
         let delay = delay(self.clock, event)?;
-        let stamp = event.stamp().unwrap_or_default();
-        if stamp < self.stopped.load(Ordering::Relaxed) {
+        let timestamp = event.timestamp().unwrap_or_default();
+        if timestamp < self.stopped.load(Ordering::Relaxed) {
             self.before.record(delay);
-        } else if stamp < self.resumed.load(Ordering::Relaxed) {
+        } else if timestamp < self.resumed.load(Ordering::Relaxed) {
             self.during.record(delay);
         }
         Ok(())

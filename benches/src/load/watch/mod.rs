@@ -170,10 +170,10 @@ fn writer_connections(plan: &Plan) -> Vec<ConnectionSpec> {
 
 /// Returns the delivery latency of an event in nanoseconds.
 fn delay(clock: Clock, event: &Event<'_>) -> Result<u64> {
-    let stamp = event.stamp();
-    let stamp = stamp.context("another client deleted or changed keys of this run")?;
+    let timestamp = event.timestamp();
+    let timestamp = timestamp.context("another client deleted or changed keys of this run")?;
     // Puts from another run may carry timestamps from a different clock.
-    let delay = clock.now().checked_sub(stamp);
+    let delay = clock.now().checked_sub(timestamp);
     delay.context("an event of a put from another client")
 }
 

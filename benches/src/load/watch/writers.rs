@@ -141,14 +141,16 @@ impl Writers {
             let operation = &mut operations[index.unwrap_or(0)];
             let key = operation.keys.start
                 + random.random_range(0..operation.keys.end - operation.keys.start);
-            let stamp = self.clock.at(slot.begin);
+            let timestamp = self.clock.at(slot.begin);
             if slot.is_missed {
-                self.latencies.record(self.clock.now() - stamp);
+                self.latencies.record(self.clock.now() - timestamp);
                 continue;
             }
-            let request = operation.request.fill_stamped(key, stamp, &mut random);
+            let request = operation
+                .request
+                .fill_with_timestamp(key, timestamp, &mut random);
             check_revision(&channel.call(&operation.method, request).await?)?;
-            let latency = self.clock.now() - stamp;
+            let latency = self.clock.now() - timestamp;
             if operation.is_put {
                 self.puts[usize::try_from(key)?].fetch_add(1, Ordering::Relaxed);
                 self.latencies.record(latency);

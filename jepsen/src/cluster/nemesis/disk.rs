@@ -101,7 +101,7 @@ impl Nemesis {
         self.cluster.start(target)?;
         let at_start = self.cluster.nodes[target].wait_for_exit()?;
         self.cluster.disk(target)?.restore()?;
-        let is_failure = |how: &str| how.ends_with("exit status: 1");
+        let is_failure = |exit_status: &str| exit_status.ends_with("exit status: 1");
         Ok(Injection {
             nodes: vec![target],
             begin,
@@ -185,12 +185,12 @@ pub(super) fn attach(pid: u32, injection: &str, trace: &Path) -> anyhow::Result<
         .stderr(Stdio::null())
         .spawn()
         .context("cannot run strace")?;
-    let since = Instant::now();
+    let start = Instant::now();
     while !is_traced(pid)? {
         if let Some(status) = strace.try_wait()? {
             bail!("strace exited with {status}: it is not allowed to attach to processes here");
         }
-        ensure!(since.elapsed() < ATTACH_TIMEOUT, "strace does not attach");
+        ensure!(start.elapsed() < ATTACH_TIMEOUT, "strace does not attach");
         std::thread::sleep(Duration::from_millis(2));
     }
     Ok(strace)

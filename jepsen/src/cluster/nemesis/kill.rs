@@ -77,9 +77,9 @@ impl Nemesis {
         duration: Duration,
     ) -> anyhow::Result<Injection> {
         let begin = self.begin("killed in turn:", members);
-        let since = Instant::now();
+        let start = Instant::now();
         let mut evidence = Vec::new();
-        while since.elapsed() < duration {
+        while start.elapsed() < duration {
             let node = self.any(members)?;
             evidence.push(self.cluster.nodes[node].kill()?);
             sleep(Duration::from_millis(self.rng.random_range(0..200))).await;

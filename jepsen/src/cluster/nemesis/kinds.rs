@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::OnceLock;
 
 use super::{clock, data_dir, disk, kill, membership, partition, pause, power};
-use crate::cluster::mount::{self, Cut};
+use crate::cluster::mount::{self, ShutdownMode};
 use crate::cluster::network;
 
 /// What a fault requires of the testbed.
@@ -42,9 +42,9 @@ pub(crate) struct Kind {
 pub(super) enum Action {
     Kill(kill::Target),
     Stop(pause::Target),
-    Cut(partition::Topology),
+    Partition(partition::Topology),
     Slow,
-    Power(power::Target, Cut),
+    Power(power::Target, ShutdownMode),
     Disk(disk::DiskFault),
     Members(membership::Change),
     DataDir(data_dir::Loss),
@@ -136,61 +136,61 @@ pub(crate) const KINDS: &[Kind] = &[
     ),
     kind(
         "part-leader",
-        Action::Cut(partition::Topology::Leader),
+        Action::Partition(partition::Topology::Leader),
         NET,
         "the leader is isolated",
     ),
     kind(
         "part-follower",
-        Action::Cut(partition::Topology::Follower),
+        Action::Partition(partition::Topology::Follower),
         NET,
         "a follower is isolated",
     ),
     kind(
         "part-halves",
-        Action::Cut(partition::Topology::Halves),
+        Action::Partition(partition::Topology::Halves),
         NET,
         "a partition into a majority and a minority",
     ),
     kind(
         "part-bridge",
-        Action::Cut(partition::Topology::Bridge),
+        Action::Partition(partition::Topology::Bridge),
         NET,
         "a partition into two halves, with one member that reaches both",
     ),
     kind(
         "part-oneway",
-        Action::Cut(partition::Topology::OneWay),
+        Action::Partition(partition::Topology::OneWay),
         NET,
         "one member can send and not receive, or receive and not send",
     ),
     kind(
         "part-inbound",
-        Action::Cut(partition::Topology::Inbound),
+        Action::Partition(partition::Topology::Inbound),
         NET,
         "the leader's peer port is closed, while its own connections work",
     ),
     kind(
         "part-mtu",
-        Action::Cut(partition::Topology::BlackHole),
+        Action::Partition(partition::Topology::BlackHole),
         NET,
         "the leader's large packets are dropped: an MTU black hole",
     ),
     kind(
         "part-flap",
-        Action::Cut(partition::Topology::Flap),
+        Action::Partition(partition::Topology::Flap),
         NET,
         "the leader is isolated and reconnected every 50 to 500 ms",
     ),
     kind(
         "part-kill",
-        Action::Cut(partition::Topology::Kill),
+        Action::Partition(partition::Topology::Kill),
         NET,
         "a minority is isolated, and another member is killed and restarted",
     ),
     kind(
         "loss",
-        Action::Cut(partition::Topology::Loss),
+        Action::Partition(partition::Topology::Loss),
         NET,
         "between all members 10 to 40 % of the packets are lost",
     ),
@@ -202,31 +202,31 @@ pub(crate) const KINDS: &[Kind] = &[
     ),
     kind(
         "power-one",
-        Action::Power(power::Target::One, Cut::Hard),
+        Action::Power(power::Target::One, ShutdownMode::NoLogFlush),
         DISK,
         "a power loss of one member: unsynced data is lost",
     ),
     kind(
         "power-all",
-        Action::Power(power::Target::All, Cut::Hard),
+        Action::Power(power::Target::All, ShutdownMode::NoLogFlush),
         DISK,
         "a power loss of all members simultaneously",
     ),
     kind(
         "power-journal",
-        Action::Power(power::Target::One, Cut::JournalFirst),
+        Action::Power(power::Target::One, ShutdownMode::LogFlush),
         DISK,
         "a power loss of one member: unsynced names and sizes survive",
     ),
     kind(
         "power-flushed",
-        Action::Power(power::Target::One, Cut::AllFirst),
+        Action::Power(power::Target::One, ShutdownMode::Default),
         DISK,
         "a power loss of one member after everything was flushed",
     ),
     kind(
         "part-power",
-        Action::Power(power::Target::MajorityAtHeal, Cut::Hard),
+        Action::Power(power::Target::MajorityAtHeal, ShutdownMode::NoLogFlush),
         &[Requirement::Peers, Requirement::Disk, Requirement::Network],
         "the leader is isolated; when the partition heals, all others lose power",
     ),
@@ -292,7 +292,7 @@ pub(crate) const KINDS: &[Kind] = &[
     ),
     control(kind(
         "power-lie",
-        Action::Power(power::Target::AllAfterFakeSyncs, Cut::Hard),
+        Action::Power(power::Target::AllAfterFakeSyncs, ShutdownMode::NoLogFlush),
         &[Requirement::Disk, Requirement::Trace],
         "negative control, never part of `all`: syncs do nothing, then the power fails",
     )),

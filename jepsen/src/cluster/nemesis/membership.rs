@@ -65,7 +65,7 @@ impl Nemesis {
             .member(via, node)
             .await?
             .context("it is not a member")?;
-        let since = Instant::now();
+        let start = Instant::now();
         loop {
             let mut cluster = ClusterClient::new(self.client(via).await?.channel());
             let request = MemberRemoveRequest { id: member.id };
@@ -75,7 +75,7 @@ impl Nemesis {
                 Ok(_) => return Ok(member.id),
                 // An earlier attempt whose response was lost may have succeeded.
                 Err(_) if self.member(via, node).await?.is_none() => return Ok(member.id),
-                Err(error) if since.elapsed() > RECONFIGURE_TIMEOUT => {
+                Err(error) if start.elapsed() > RECONFIGURE_TIMEOUT => {
                     bail!("cannot remove {}: {error}", name(node))
                 }
                 Err(_) => sleep(Duration::from_millis(300)).await,
@@ -84,7 +84,7 @@ impl Nemesis {
     }
 
     async fn add(&self, via: usize, node: usize) -> anyhow::Result<u64> {
-        let since = Instant::now();
+        let start = Instant::now();
         loop {
             let mut cluster = ClusterClient::new(self.client(via).await?.channel());
             let request = MemberAddRequest {
@@ -102,7 +102,7 @@ impl Nemesis {
                         return Ok(member.id);
                     }
                     ensure!(
-                        since.elapsed() < RECONFIGURE_TIMEOUT,
+                        start.elapsed() < RECONFIGURE_TIMEOUT,
                         "cannot add {}: {error}",
                         name(node)
                     );
@@ -202,9 +202,9 @@ impl Nemesis {
     async fn move_leader(&mut self, duration: Duration) -> anyhow::Result<Injection> {
         let members = self.world.members();
         let begin = self.begin("moving leaders:", &members);
-        let since = Instant::now();
+        let start = Instant::now();
         let (mut moved, mut rejected) = (Vec::new(), Vec::new());
-        while since.elapsed() < duration {
+        while start.elapsed() < duration {
             let from = self.leader().await?;
             let others = self.others(&[from]);
             let to = self.any(&others)?;

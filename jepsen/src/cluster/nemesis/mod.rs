@@ -122,9 +122,9 @@ impl Nemesis {
         match action {
             Action::Kill(scope) => self.kill(scope, leader, duration).await,
             Action::Stop(scope) => self.stop(scope, leader, duration).await,
-            Action::Cut(topology) => self.cut(topology, leader, duration).await,
+            Action::Partition(topology) => self.cut(topology, leader, duration).await,
             Action::Slow => self.slow(duration).await,
-            Action::Power(scope, how) => self.power(scope, how, leader, duration).await,
+            Action::Power(scope, mode) => self.power(scope, mode, leader, duration).await,
             Action::Disk(fault) => self.disk(fault, leader, duration).await,
             Action::Members(change) => self.change_members(change, leader, duration).await,
             Action::DataDir(loss) => self.lose_data_dir(loss, leader, duration).await,
@@ -134,8 +134,8 @@ impl Nemesis {
 
     /// Waits for a leader and returns it.
     async fn leader(&self) -> anyhow::Result<usize> {
-        let since = Instant::now();
-        while since.elapsed() < LEADER_TIMEOUT {
+        let start = Instant::now();
+        while start.elapsed() < LEADER_TIMEOUT {
             if let Some(status) = traffic::leader(&self.world).await {
                 return Ok(status.node);
             }
@@ -159,7 +159,7 @@ impl Nemesis {
             network.cut(&[])?;
         }
         let mut recovery = Recovery::default();
-        let since = Instant::now();
+        let start = Instant::now();
         let members = self.world.members();
         let mut waiting = members.clone();
         while !waiting.is_empty() {
@@ -172,7 +172,7 @@ impl Nemesis {
                 }
             }
             waiting = remaining;
-            if since.elapsed() > RECOVERY_TIMEOUT {
+            if start.elapsed() > RECOVERY_TIMEOUT {
                 recovery.failure = Some(format!(
                     "{} did not serve a read within {RECOVERY_TIMEOUT:?} after the fault",
                     names(&waiting)

@@ -244,8 +244,8 @@ impl Nemesis {
     ) -> anyhow::Result<(u64, u64, Vec<Dropped>)> {
         let mut sum: Vec<Dropped> = partition.cuts.iter().map(|&cut| (cut, 0)).collect();
         let begin = self.begin("flapping", &partition.nodes);
-        let since = Instant::now();
-        while since.elapsed() < duration {
+        let start = Instant::now();
+        while start.elapsed() < duration {
             self.cluster.network()?.cut(&partition.cuts)?;
             let (off, on) = (
                 self.rng.random_range(50..500),

@@ -68,9 +68,9 @@ impl Nemesis {
     /// Repeatedly pauses the initial leader, for both less and more than an election timeout.
     async fn flap_pause(&mut self, target: usize, duration: Duration) -> anyhow::Result<Injection> {
         let begin = self.begin("flapping pause:", &[target]);
-        let since = Instant::now();
+        let start = Instant::now();
         let mut stops = 0;
-        while since.elapsed() < duration {
+        while start.elapsed() < duration {
             self.cluster.nodes[target].stop()?;
             sleep(Duration::from_millis(self.rng.random_range(50..1_500))).await;
             self.cluster.nodes[target].resume()?;

@@ -11,8 +11,8 @@ use anyhow::Context;
 use rand::RngExt;
 
 use super::{Injection, Nemesis, disk, sleep};
-use crate::cluster::mount::Cut;
-use crate::cluster::network::{Cut as NetworkCut, Loss};
+use crate::cluster::mount::ShutdownMode;
+use crate::cluster::network::{Cut, Loss};
 use crate::cluster::node::{name, names};
 
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +32,7 @@ impl Nemesis {
     pub(super) async fn power(
         &mut self,
         scope: Target,
-        how: Cut,
+        mode: ShutdownMode,
         leader: usize,
         duration: Duration,
     ) -> anyhow::Result<Injection> {
@@ -72,7 +72,7 @@ impl Nemesis {
             fs::write(self.canary(node), &canary)?;
         }
         for &node in &nodes {
-            self.cluster.disk(node)?.cut(how)?;
+            self.cluster.disk(node)?.cut(mode)?;
         }
         let begin = self.begin("no power:", &nodes);
         let is_dead = nodes
@@ -107,9 +107,9 @@ impl Nemesis {
             deposed_leader: nodes.contains(&leader) && has_majority,
             minority: if has_majority { Vec::new() } else { survivors },
             injected: is_dead
-                && match how {
-                    Cut::AllFirst => lost.is_empty(),
-                    Cut::Hard | Cut::JournalFirst => lost.len() == nodes.len(),
+                && match mode {
+                    ShutdownMode::Default => lost.is_empty(),
+                    ShutdownMode::NoLogFlush | ShutdownMode::LogFlush => lost.len() == nodes.len(),
                 },
             evidence: format!(
                 "{dropped}every write to the disks of {} failed after the cut; unsynced data was lost on {}",
@@ -135,10 +135,10 @@ impl Nemesis {
     ) -> anyhow::Result<String> {
         let others = self.others(&[leader]);
         let both = |&other: &usize| [(leader, other), (other, leader)];
-        let cuts: Vec<NetworkCut> = others
+        let cuts: Vec<Cut> = others
             .iter()
             .flat_map(both)
-            .map(|(from, to)| NetworkCut {
+            .map(|(from, to)| Cut {
                 from,
                 to,
                 loss: Loss::All,

@@ -16,9 +16,9 @@ impl Nemesis {
             members
         };
         let network = self.cluster.network()?;
-        let mut how = "";
+        let mut method = "";
         for &node in &nodes {
-            how = network.slow_down(node)?;
+            method = network.slow_down(node)?;
         }
         let begin = self.begin("slow", &nodes);
         sleep(duration).await;
@@ -35,7 +35,7 @@ impl Nemesis {
             begin,
             end,
             injected,
-            evidence: format!("{how}; delayed packets: {}", waited.join(", ")),
+            evidence: format!("{method}; delayed packets: {}", waited.join(", ")),
             nodes,
             ..Injection::default()
         })

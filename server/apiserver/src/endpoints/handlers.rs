@@ -10,7 +10,7 @@ use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_net::body::Body;
 use holdfast_net::listener::{RequestBody, RequestBodyError};
-use holdfast_net::offload::CallerStatus;
+use holdfast_net::offload::CancellationFlag;
 use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
 use tokio::runtime::Handle;
@@ -270,7 +270,7 @@ impl Handler {
         let large_requests = webhook
             .as_ref()
             .map_or(&self.large_requests, |webhook| &webhook.large_requests);
-        let work = move |_: &CallerStatus| runtime.block_on(handler.registry.handle(&request));
+        let work = move |_: &CancellationFlag| runtime.block_on(handler.registry.handle(&request));
         let result = large_requests
             .run(Some(LARGE_REQUEST_QUEUE_TIMEOUT), work)
             .await;

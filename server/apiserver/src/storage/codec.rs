@@ -94,7 +94,7 @@ impl StoredObject {
             let as_stored = || {
                 decode_stored(&self.encoded, resource).map(|value| Object::from_value(value).value)
             };
-            let value = to_served(value, self.revision, resource, as_stored)?;
+            let value = to_served_version(value, self.revision, resource, as_stored)?;
             let raw = managed_fields.map_or_else(Bytes::new, |raw| {
                 self.encoded.0.slice_ref(raw.get().as_bytes())
             });
@@ -233,7 +233,7 @@ fn splice_resource_version(rest: &[u8], revision: i64, out: &mut Vec<u8>) {
 
 /// Decodes a stored value into the served version of `resource`, and sets its resourceVersion.
 pub fn decode(encoded: &Encoded, revision: i64, resource: &ApiResource) -> Result<Value, Status> {
-    to_served(
+    to_served_version(
         decode_stored(encoded, resource)?,
         revision,
         resource,
@@ -242,7 +242,7 @@ pub fn decode(encoded: &Encoded, revision: i64, resource: &ApiResource) -> Resul
 }
 
 /// Prunes, defaults and converts a decoded object. `as_stored` decodes it again if pruning or defaulting fails.
-fn to_served(
+fn to_served_version(
     mut value: Value,
     revision: i64,
     resource: &ApiResource,
@@ -258,7 +258,7 @@ fn to_served(
         value = as_stored()?;
         warn_once_a_minute(resource, &value, &message);
     }
-    conversion::to_served(resource, &mut value);
+    conversion::to_served_version(resource, &mut value);
     set_resource_version(&mut value, revision);
     Ok(value)
 }
@@ -340,7 +340,7 @@ fn encode_with_managed_fields(
 ) -> Encoded {
     let mut value = Cow::Borrowed(value);
     if resource.stored_as.is_some() {
-        conversion::to_stored(resource, value.to_mut());
+        conversion::to_storage_version(resource, value.to_mut());
     }
     Encoded(serialize(&value, managed_fields, &UNSTORED_METADATA).into())
 }

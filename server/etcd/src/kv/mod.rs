@@ -53,7 +53,7 @@ async fn range_as_one_message(
     let read_start = context.elapsed();
     let reader = service.node.reader();
     let response = reader
-        .range_within(&view, &request, MAX_INLINE_READ_COST, &|| true)
+        .range_with_budget(&view, &request, MAX_INLINE_READ_COST, &|| true)
         .map_err(|error| store_failure(&service.node, &error))?
         .map_err(|rejection| Status::from(&rejection))?;
     let Some(response) = response else {
@@ -155,13 +155,13 @@ async fn select_keys(
         let selected = service
             .large_reads
             .run(Some(context.remaining()), move |caller| {
-                reader.select_keys(&from, &owned_request, &|| caller.is_waiting())
+                reader.select_keys(&from, &owned_request, &|| !caller.is_cancelled())
             })
             .await?
             .map_err(|error| store_failure(&service.node, &error))?
             .map_err(|rejection| Status::from(&rejection))?
             .ok_or(status::CANCELED)?;
-        let needed = memory_kib(selected.held_bytes);
+        let needed = memory_kib(selected.memory_bytes);
         if needed <= kib {
             drop(memory.split((kib - needed) as usize));
             return Ok((selected, memory));
@@ -290,7 +290,7 @@ pub(crate) async fn txn(
         read_start = Some(context.elapsed());
         let reader = service.node.reader();
         let inline = reader
-            .txn_within(&view, &request, MAX_INLINE_READ_COST, &|| true)
+            .txn_with_budget(&view, &request, MAX_INLINE_READ_COST, &|| true)
             .map_err(|error| store_failure(&service.node, &error))?
             .map_err(|rejection| Status::from(&rejection))?;
         let response = match inline {
@@ -329,7 +329,7 @@ async fn large_txn(
     service
         .large_reads
         .run(Some(context.remaining()), move |caller| {
-            reader.txn_within(&view, &request, u64::MAX, &|| caller.is_waiting())
+            reader.txn_with_budget(&view, &request, u64::MAX, &|| !caller.is_cancelled())
         })
         .await?
         .map_err(|error| store_failure(&service.node, &error))?

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::stream;
 use holdfast_net::body::Chunks;
-use holdfast_net::offload::{CallerStatus, Offload};
+use holdfast_net::offload::{CancellationFlag, Offload};
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, RequestError, StoreError, View};
 use holdfast_store::internal::raft::node::Node;
@@ -62,8 +62,8 @@ impl RangeStream {
         let mut pages = match into_status(&node, inline)? {
             Some(pages) => pages,
             None => {
-                let count = move |caller: &CallerStatus| {
-                    Pages::new(&reader, view, request, u64::MAX, &|| caller.is_waiting())
+                let count = move |caller: &CancellationFlag| {
+                    Pages::new(&reader, view, request, u64::MAX, &|| !caller.is_cancelled())
                 };
                 let counted = offload.run(Some(context.remaining()), count).await?;
                 into_status(&node, counted)?.ok_or(status::CANCELED)?
@@ -116,7 +116,7 @@ impl RangeStream {
             };
             let reader = self.node.reader().clone();
             let read = self.offload.run(None, move |caller| {
-                let records = pages.read(&reader, u64::MAX, &|| caller.is_waiting());
+                let records = pages.read(&reader, u64::MAX, &|| !caller.is_cancelled());
                 (pages, records)
             });
             let (pages, records) = read.await?;
@@ -164,7 +164,7 @@ struct Pages {
 }
 
 impl Pages {
-    /// Counts the range. Aborts if the cost exceeds `max_cost`, in the units of [`Reader::range_within`].
+    /// Counts the range. Aborts if the cost exceeds `max_cost`, in the units of [`Reader::range_with_budget`].
     fn new(
         reader: &Reader,
         view: Arc<View>,
@@ -181,11 +181,12 @@ impl Pages {
             count_only: true,
             ..request.clone()
         };
-        let count = match reader.range_within(&view, &count_request, max_cost, should_continue)? {
-            Ok(Some(output)) => output.count,
-            Ok(None) => return Ok(Ok(None)),
-            Err(rejection) => return Ok(Err(rejection)),
-        };
+        let count =
+            match reader.range_with_budget(&view, &count_request, max_cost, should_continue)? {
+                Ok(Some(output)) => output.count,
+                Ok(None) => return Ok(Ok(None)),
+                Err(rejection) => return Ok(Err(rejection)),
+            };
         let to_read = if request.count_only {
             0
         } else if request.limit > 0 {
@@ -396,7 +397,7 @@ mod tests {
         );
         reader.engine().flush().unwrap();
         let mut collector = holdfast_state::GarbageCollector::new(reader.clone());
-        assert_eq!(collector.raise_horizon().unwrap(), past);
+        assert_eq!(collector.advance_horizon().unwrap(), past);
         while !collector.step(1000).unwrap().is_done {}
         reader.engine().compact_all().unwrap();
         while pages.remaining > 0 {
@@ -408,7 +409,7 @@ mod tests {
             Err(RequestError::Compacted { .. })
         ));
         drop(pages);
-        assert_eq!(collector.raise_horizon().unwrap(), past + 1);
+        assert_eq!(collector.advance_horizon().unwrap(), past + 1);
     }
 
     #[test]

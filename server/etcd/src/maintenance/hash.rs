@@ -19,7 +19,7 @@ pub(crate) async fn hash_kv(
     let hashed = service
         .hashes
         .run(context.client_remaining(), move |caller| {
-            reader.hash_kv(&view, request.revision, &|| caller.is_waiting())
+            reader.hash_kv(&view, request.revision, &|| !caller.is_cancelled())
         })
         .await?;
     let hash = hashed
@@ -49,7 +49,7 @@ pub(crate) async fn hash(
     let hashed = service
         .hashes
         .run(context.client_remaining(), move |caller| {
-            reader.hash_all(&view, &|| caller.is_waiting())
+            reader.hash_all(&view, &|| !caller.is_cancelled())
         })
         .await?;
     let hash = hashed

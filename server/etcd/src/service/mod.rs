@@ -41,7 +41,8 @@ const SYSTEM_MASTERS: &str = "system:masters";
 /// How far a message may exceed `--max-request-bytes` before it is rejected without being read.
 pub(crate) const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// The maximum cost of a read on a shard, in the units of [`holdfast_state::Reader::range_within`]: a few milliseconds.
+/// The maximum cost of a read on a shard, in the units of [`holdfast_state::Reader::range_with_budget`]: a few
+/// milliseconds.
 pub(crate) const MAX_INLINE_READ_COST: u64 = 10_000;
 
 /// Configuration of the gRPC services.

@@ -12,8 +12,8 @@ use crate::scheme::crd_info::Conversion;
 
 /// Converts an object to the storage version. Does nothing if that is the served version, or if the conversion requires
 /// a webhook.
-pub fn to_stored(resource: &ApiResource, object: &mut Value) {
-    if !needs_no_webhook(resource) {
+pub fn to_storage_version(resource: &ApiResource, object: &mut Value) {
+    if needs_webhook(resource) {
         return;
     }
     let Some(stored) = resource.stored_as.as_ref().filter(|_| object.is_object()) else {
@@ -33,12 +33,12 @@ pub fn to_stored(resource: &ApiResource, object: &mut Value) {
 
 /// Converts an object to the served version. Does nothing if it was stored in that version, or if the conversion
 /// requires a webhook.
-pub fn to_served(resource: &ApiResource, object: &mut Value) {
+pub fn to_served_version(resource: &ApiResource, object: &mut Value) {
     let api_version = resource.api_version();
     // A CRD may have had a different storage version earlier.
     let has_single_version = resource.stored_as.is_none() && resource.custom.is_none();
     if has_single_version
-        || !needs_no_webhook(resource)
+        || needs_webhook(resource)
         || !object.is_object()
         || object["apiVersion"] == api_version
     {
@@ -65,9 +65,9 @@ fn prune(resource: &ApiResource, object: &mut Value) {
     }
 }
 
-fn needs_no_webhook(resource: &ApiResource) -> bool {
+fn needs_webhook(resource: &ApiResource) -> bool {
     let custom = resource.custom.as_ref();
-    custom.is_none_or(|custom| matches!(custom.conversion, Conversion::None))
+    custom.is_some_and(|custom| !matches!(custom.conversion, Conversion::None))
 }
 
 enum Converter {
@@ -118,7 +118,7 @@ mod tests {
             "type": "Normal",
         });
         let mut object = served.clone();
-        to_stored(resource, &mut object);
+        to_storage_version(resource, &mut object);
         assert_eq!(
             object,
             json!({
@@ -133,7 +133,7 @@ mod tests {
                 "type": "Normal",
             })
         );
-        to_served(resource, &mut object);
+        to_served_version(resource, &mut object);
         assert_eq!(object, served);
     }
 
@@ -142,8 +142,8 @@ mod tests {
         let resource = Scheme::builtin().find_resource("", "v1", "events").unwrap();
         let event = json!({ "apiVersion": "v1", "kind": "Event", "note": 1 });
         let mut object = event.clone();
-        to_stored(resource, &mut object);
-        to_served(resource, &mut object);
+        to_storage_version(resource, &mut object);
+        to_served_version(resource, &mut object);
         assert_eq!(object, event);
     }
 
@@ -157,7 +157,7 @@ mod tests {
         let mut object = json!({ "apiVersion": "example.com/v1alpha1", "kind": "Thing" });
         resource.group = "example.com".to_owned();
         resource.custom = Some(std::sync::Arc::default());
-        to_served(&resource, &mut object);
+        to_served_version(&resource, &mut object);
         assert_eq!(object["apiVersion"], "example.com/v1");
     }
 
@@ -168,7 +168,7 @@ mod tests {
             .unwrap();
         let event = json!({ "apiVersion": "events.k8s.io/v1", "kind": "Event", "note": "n" });
         let mut object = event.clone();
-        to_served(resource, &mut object);
+        to_served_version(resource, &mut object);
         assert_eq!(object, event);
     }
 
@@ -200,9 +200,9 @@ mod tests {
                 json!({ "spec": { "metrics": [{ "type": "Resource", "resource": 3 }] } }),
             ] {
                 let mut object = body.clone();
-                to_stored(resource, &mut object);
+                to_storage_version(resource, &mut object);
                 let mut object = body;
-                to_served(resource, &mut object);
+                to_served_version(resource, &mut object);
             }
         }
     }

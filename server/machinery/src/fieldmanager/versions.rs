@@ -77,8 +77,8 @@ impl<'a> FieldManager<'a> {
         match (from, to) {
             (Version::Builtin(from), Version::Builtin(resource)) => {
                 defaulting::normalize(from, &mut new);
-                conversion::to_stored(from, &mut new);
-                conversion::to_served(resource, &mut new);
+                conversion::to_storage_version(from, &mut new);
+                conversion::to_served_version(resource, &mut new);
                 defaulting::normalize(resource, &mut new);
                 to.root().add_nulls(&mut new);
             }

@@ -176,13 +176,13 @@ fn semantic_eq_bounded(one: &Value, other: &Value, depth: usize) -> bool {
     }
     match (one, other) {
         (Value::Object(one), Value::Object(other)) => {
-            let is_in_both = |(key, value): (&Text, &Value)| {
+            let matches_other = |(key, value): (&Text, &Value)| {
                 let counterpart = other.get(key).unwrap_or(&NULL);
                 semantic_eq_bounded(value, counterpart, depth - 1)
                     || (RESOURCE_LIST_FIELDS.contains(&key.as_str())
                         && resource_lists_eq(value, counterpart))
             };
-            one.iter().all(is_in_both)
+            one.iter().all(matches_other)
                 && other
                     .iter()
                     .all(|(key, value)| one.contains_key(key) || is_unset(value))

@@ -164,7 +164,7 @@ fn to_validated_version<'a>(resource: &ApiResource, object: &'a Value) -> Cow<'a
         return Cow::Borrowed(object);
     }
     let mut stored = object.clone();
-    conversion::to_stored(resource, &mut stored);
+    conversion::to_storage_version(resource, &mut stored);
     Cow::Owned(stored)
 }
 

@@ -6,7 +6,7 @@ use holdfast_state::backup::dump;
 use holdfast_state::backup::dump::{Filter, Item, Summary};
 use holdfast_state::engine::rocks::RocksEngine;
 use holdfast_state::schema;
-use holdfast_state::schema::{Family, Op};
+use holdfast_state::schema::{ColumnFamily, Op};
 use holdfast_state::types::record::Fields;
 use serde_json::{Value, json};
 
@@ -14,7 +14,12 @@ use super::state::StateArgs;
 use super::{DumpError, add_bytes, member};
 
 /// The column families in print order, from smallest to largest.
-const FAMILIES: [Family; 4] = [Family::Meta, Family::Index, Family::Kv, Family::Changelog];
+const FAMILIES: [ColumnFamily; 4] = [
+    ColumnFamily::Meta,
+    ColumnFamily::Index,
+    ColumnFamily::Kv,
+    ColumnFamily::Changelog,
+];
 
 /// Prints a database line by line.
 pub(super) struct Printer<'a, W> {
@@ -112,7 +117,7 @@ impl<'a, W: Write> Printer<'a, W> {
         fields
     }
 
-    fn items(&mut self, family: Family) -> Result<(), DumpError> {
+    fn items(&mut self, family: ColumnFamily) -> Result<(), DumpError> {
         let filter = Filter {
             prefix: self.args.prefix.as_deref().unwrap_or_default().as_bytes(),
             from_revision: self.args.from_revision,

@@ -121,7 +121,7 @@ impl Inspection {
         for (_, entry) in wal.entries.range(first_unapplied..) {
             for change in &entry.changes {
                 // A rejected change has no effect, as in a running member.
-                let _ = members.change(change);
+                let _ = members.apply(change);
             }
             if let Some(newer) = &entry.membership {
                 membership.clone_from(newer);

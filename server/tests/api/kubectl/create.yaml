@@ -277,9 +277,9 @@
 
 - name: a role for a resource that does not exist
   steps:
-  - run: create role wrong --verb=get --resource=wonders
+  - run: create role wrong --verb=get --resource=unknowns
     exit: 1
-    err: "the server doesn't have a resource type \"wonders\""
+    err: "the server doesn't have a resource type \"unknowns\""
 
 - name: a clusterrole and its binding
   steps:

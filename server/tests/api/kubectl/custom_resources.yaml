@@ -56,11 +56,11 @@
       kind: CronTab
       metadata: {name: bad}
       spec: {cronSpec: nightly}
-    odd.yaml: |
+    unknown-field.yaml: |
       apiVersion: tabs.$NS.example.com/v1
       kind: CronTab
-      metadata: {name: odd}
-      spec: {cronSpec: "0 4 * * *", wonder: 1}
+      metadata: {name: sample}
+      spec: {cronSpec: "0 4 * * *", bogus: 1}
       more: true
   steps:
   - run: apply -f kind.yaml
@@ -391,9 +391,9 @@
     out: crontab.tabs.$NS.example.com/nightly created
   - run: get ct-$NS nightly -o jsonpath='{.status}'
     out: ''
-  - run: patch ct-$NS nightly --subresource=status --type=merge -p '{"spec":{"image":"cron:9"},"status":{"replicas":1,"labelSelector":"app=x","wonder":1}}'
+  - run: patch ct-$NS nightly --subresource=status --type=merge -p '{"spec":{"image":"cron:9"},"status":{"replicas":1,"labelSelector":"app=x","bogus":1}}'
     out: crontab.tabs.$NS.example.com/nightly patched
-    err: 'Warning: unknown field "status.wonder"'
+    err: 'Warning: unknown field "status.bogus"'
   - run: patch ct-$NS nightly --subresource=status --type=merge -p '{"status":{"replicas":"many"}}'
     exit: 1
     err: |
@@ -433,44 +433,44 @@
   - run: create -f bad.yaml
     exit: 1
     err: "The CronTab \"bad\" is invalid: spec.cronSpec: Invalid value: \"nightly\": spec.cronSpec in body should match '^(\\d+|\\*)(/\\d+)?(\\s+(\\d+|\\*)(/\\d+)?){4}$'"
-  - run: create -f odd.yaml --validate=warn
-    out: crontab.tabs.$NS.example.com/odd created
+  - run: create -f unknown-field.yaml --validate=warn
+    out: crontab.tabs.$NS.example.com/sample created
     err: |
       Warning: unknown field "more"
-      Warning: unknown field "spec.wonder"
-  - run: replace -f odd.yaml
+      Warning: unknown field "spec.bogus"
+  - run: replace -f unknown-field.yaml
     exit: 1
-    err: 'Error from server (BadRequest): error when replacing "odd.yaml": CronTab in version "v1" cannot be handled as a CronTab: strict decoding error: unknown field "more", unknown field "spec.wonder"'
-  - run: patch ct-$NS odd --type=merge -p '{"spec":{"replicas":11}}'
+    err: 'Error from server (BadRequest): error when replacing "unknown-field.yaml": CronTab in version "v1" cannot be handled as a CronTab: strict decoding error: unknown field "more", unknown field "spec.bogus"'
+  - run: patch ct-$NS sample --type=merge -p '{"spec":{"replicas":11}}'
     exit: 1
-    err: 'The CronTab "odd" is invalid: spec.replicas: Invalid value: 11: spec.replicas in body should be less than or equal to 10'
-  - run: patch ct-$NS odd --type=merge -p '{"spec":{"concurrency":"Perhaps"}}'
+    err: 'The CronTab "sample" is invalid: spec.replicas: Invalid value: 11: spec.replicas in body should be less than or equal to 10'
+  - run: patch ct-$NS sample --type=merge -p '{"spec":{"concurrency":"Perhaps"}}'
     exit: 1
-    err: 'The CronTab "odd" is invalid: spec.concurrency: Unsupported value: "Perhaps": supported values: "Allow", "Forbid"'
-  - run: patch ct-$NS odd --type=json -p '[{"op":"replace","path":"/spec/image","value":["a"]}]'
+    err: 'The CronTab "sample" is invalid: spec.concurrency: Unsupported value: "Perhaps": supported values: "Allow", "Forbid"'
+  - run: patch ct-$NS sample --type=json -p '[{"op":"replace","path":"/spec/image","value":["a"]}]'
     exit: 1
-    err: 'The CronTab "odd" is invalid: spec.image: Invalid value: "array": spec.image in body must be of type string: "array"'
-  - run: get ct-$NS odd -o jsonpath='{.spec} {.more}'
+    err: 'The CronTab "sample" is invalid: spec.image: Invalid value: "array": spec.image in body must be of type string: "array"'
+  - run: get ct-$NS sample -o jsonpath='{.spec} {.more}'
     out: '{"cronSpec":"0 4 * * *","image":"cron:1","replicas":1}'
-  - run: apply -f odd.yaml --validate=ignore
-    out: crontab.tabs.$NS.example.com/odd configured
-    err: 'Warning: resource crontabs/odd is missing the kubectl.kubernetes.io/last-applied-configuration annotation which is required by kubectl apply. kubectl apply should only be used on resources created declaratively by either kubectl create --save-config or kubectl apply. The missing annotation will be patched automatically.'
-  - run: patch ct-$NS odd --type=merge -p '{"spec":{"wonder":2}}'
-    out: crontab.tabs.$NS.example.com/odd patched (no change)
-    err: 'Warning: unknown field "spec.wonder"'
-  - run: patch ct-$NS odd --type=merge -p '{"spec":{"cronSpec":null}}'
+  - run: apply -f unknown-field.yaml --validate=ignore
+    out: crontab.tabs.$NS.example.com/sample configured
+    err: 'Warning: resource crontabs/sample is missing the kubectl.kubernetes.io/last-applied-configuration annotation which is required by kubectl apply. kubectl apply should only be used on resources created declaratively by either kubectl create --save-config or kubectl apply. The missing annotation will be patched automatically.'
+  - run: patch ct-$NS sample --type=merge -p '{"spec":{"bogus":2}}'
+    out: crontab.tabs.$NS.example.com/sample patched (no change)
+    err: 'Warning: unknown field "spec.bogus"'
+  - run: patch ct-$NS sample --type=merge -p '{"spec":{"cronSpec":null}}'
     exit: 1
-    err: 'The CronTab "odd" is invalid: spec.cronSpec: Required value'
-  - run: patch ct-$NS odd --type=merge -p '{"spec":7}'
+    err: 'The CronTab "sample" is invalid: spec.cronSpec: Required value'
+  - run: patch ct-$NS sample --type=merge -p '{"spec":7}'
     exit: 1
     err: |
-      The CronTab "odd" is invalid:
+      The CronTab "sample" is invalid:
       * spec: Invalid value: "integer": spec in body must be of type object: "integer"
       * .spec.replicas: Invalid value: 0: .spec.replicas accessor error: 7 is of the type int64, expected map[string]interface{}
   - run: create --raw /apis/tabs.$NS.example.com/v1/namespaces/$NS/crontabs?fieldValidation=Strict -f -
-    stdin: '{"apiVersion":"tabs.$NS.example.com/v1","kind":"CronTab","metadata":{"name":"twice","wonder":1},"spec":{"cronSpec":"0 1 * * *","image":"a","image":"b"}}'
+    stdin: '{"apiVersion":"tabs.$NS.example.com/v1","kind":"CronTab","metadata":{"name":"twice","bogus":1},"spec":{"cronSpec":"0 1 * * *","image":"a","image":"b"}}'
     exit: 1
-    err: 'Error from server (BadRequest): CronTab in version "v1" cannot be handled as a CronTab: strict decoding error: duplicate field "spec.image", unknown field "metadata.wonder"'
+    err: 'Error from server (BadRequest): CronTab in version "v1" cannot be handled as a CronTab: strict decoding error: duplicate field "spec.image", unknown field "metadata.bogus"'
   - run: create -f -
     stdin: |
       apiVersion: tabs.$NS.example.com/v1
@@ -542,11 +542,11 @@
   - run: patch ra-$NS one --type=merge -p '{"spec":{"unit":"km"}}'
     exit: 1
     err: 'The Range "one" is invalid: spec.unit: Invalid value: "km": the unit stays'
-  - run: patch crd ranges.tabs.$NS.example.com --type=json -p '[{"op":"add","path":"/spec/versions/0/schema/openAPIV3Schema/properties/spec/x-kubernetes-validations/-","value":{"rule":"self.wonder > 1"}}]'
+  - run: patch crd ranges.tabs.$NS.example.com --type=json -p '[{"op":"add","path":"/spec/versions/0/schema/openAPIV3Schema/properties/spec/x-kubernetes-validations/-","value":{"rule":"self.bogus > 1"}}]'
     exit: 1
     err: |
-      The CustomResourceDefinition "ranges.tabs.$NS.example.com" is invalid: spec.validation.openAPIV3Schema.properties[spec].x-kubernetes-validations[1].rule: Invalid value: {"Rule":"self.wonder \u003e 1","Message":"","MessageExpression":"","Reason":null,"FieldPath":"","OptionalOldSelf":null}: compilation failed: ERROR: <input>:1:5: undefined field 'wonder'
-       | self.wonder > 1
+      The CustomResourceDefinition "ranges.tabs.$NS.example.com" is invalid: spec.validation.openAPIV3Schema.properties[spec].x-kubernetes-validations[1].rule: Invalid value: {"Rule":"self.bogus \u003e 1","Message":"","MessageExpression":"","Reason":null,"FieldPath":"","OptionalOldSelf":null}: compilation failed: ERROR: <input>:1:5: undefined field 'bogus'
+       | self.bogus > 1
        | ....^
 
 - name: two versions of a resource
@@ -778,7 +778,7 @@
             openAPIV3Schema:
               properties:
                 spec: {properties: {a: {type: integer, default: x}, b: {type: array}, c: {type: string, pattern: '('}}}
-          additionalPrinterColumns: [{name: A, type: wonder, jsonPath: spec.a}]
+          additionalPrinterColumns: [{name: A, type: bogus, jsonPath: spec.a}]
           subresources: {scale: {specReplicasPath: .replicas, statusReplicasPath: .replicas}}
     exit: 1
     err: |
@@ -789,7 +789,7 @@
       * spec.validation.openAPIV3Schema.type: Required value: must not be empty at the root
       * spec.subresources.scale.specReplicasPath: Invalid value: ".replicas": should be a json path under .spec
       * spec.subresources.scale.statusReplicasPath: Invalid value: ".replicas": should be a json path under .status
-      * spec.additionalPrinterColumns[0].type: Invalid value: "wonder": must be one of boolean,date,integer,number,string
+      * spec.additionalPrinterColumns[0].type: Invalid value: "bogus": must be one of boolean,date,integer,number,string
       * spec.additionalPrinterColumns[0].JSONPath: Invalid value: "spec.a": must be a simple json path starting with .
   - run: create -f -
     stdin: |

@@ -125,7 +125,7 @@
       horizontalpodautoscalers.autoscaling
       cronjobs.batch
       jobs.batch
-  - run: api-resources --verbs=list,create,wonder
+  - run: api-resources --verbs=list,create,bogus
     out: 'NAME   SHORTNAMES   APIVERSION   NAMESPACED   KIND'
 
 - name: warm and cold caches
@@ -253,12 +253,12 @@
       ...
         targetCPUUtilizationPercentage	<integer>
       ...
-  - run: explain pod.spec.wonder
+  - run: explain pod.spec.bogus
     exit: 1
-    err: 'error: field "wonder" does not exist'
-  - run: explain wonder
+    err: 'error: field "bogus" does not exist'
+  - run: explain bogus
     exit: 1
-    err: 'the server doesn''t have a resource type "wonder"'
+    err: 'the server doesn''t have a resource type "bogus"'
 
 - name: auth whoami
   steps:

@@ -28,12 +28,12 @@
 
 - name: an unknown resource
   steps:
-  - run: get wonders
+  - run: get unknowns
     exit: 1
-    err: 'error: the server doesn''t have a resource type "wonders"'
-  - run: get wonders.example.com one
+    err: 'error: the server doesn''t have a resource type "unknowns"'
+  - run: get unknowns.example.com one
     exit: 1
-    err: 'error: the server doesn''t have a resource type "wonders" in group "example.com"'
+    err: 'error: the server doesn''t have a resource type "unknowns" in group "example.com"'
 
 - name: output formats for one object
   steps:

@@ -62,10 +62,10 @@ fn start(members: usize) -> (Cluster, Target) {
 }
 
 /// Cases that run only if `CASES` selects them.
-const NOT_YET: &str = include_str!("not_yet.txt");
+const KNOWN_FAILURES: &str = include_str!("known_failures.txt");
 
-fn is_not_yet(case: &Case) -> bool {
-    NOT_YET.lines().any(|title| title == case.title())
+fn is_known_failure(case: &Case) -> bool {
+    KNOWN_FAILURES.lines().any(|title| title == case.title())
 }
 
 /// Runs the selected cases and panics with all failures. `shard` (0 or 1) selects half of the cases, so that each runs
@@ -78,7 +78,7 @@ fn run_cases(target: &Target, shard: usize) {
     let cases: Vec<Case> = case::all()
         .into_iter()
         .filter(|case| case.title().contains(&filter_text))
-        .filter(|case| !filter_text.is_empty() || !is_not_yet(case))
+        .filter(|case| !filter_text.is_empty() || !is_known_failure(case))
         .enumerate()
         .filter(|(index, _)| run_all || index % 2 == shard)
         .map(|(_, case)| case)
@@ -120,7 +120,7 @@ fn kubectl_works_with_one_node() {
     let (_cluster, target) = start(1);
     run_cases(&target, 0);
     if std::env::var_os("CASES").is_none() {
-        table::compare(&case::all(), is_not_yet);
+        table::compare(&case::all(), is_known_failure);
     }
 }
 

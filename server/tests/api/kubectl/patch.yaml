@@ -138,7 +138,7 @@
     out: scale.autoscaling/web patched
   - run: get deployment web -o jsonpath='{.spec.replicas} {.status.replicas} {.metadata.generation}'
     out: 4 2 2
-  - run: patch deployment web --subresource=wonder --type=merge -p '{}'
+  - run: patch deployment web --subresource=bogus --type=merge -p '{}'
     exit: 1
     err: '/(error: .*|Error from server \(NotFound\): the server could not find the requested resource)/'
 

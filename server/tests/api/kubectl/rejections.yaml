@@ -1,28 +1,28 @@
 # Error messages and warnings.
 
 - name: an unknown field
-  files: &odd
-    odd.yaml: |
+  files:
+    unknown-field.yaml: |
       apiVersion: v1
       kind: ConfigMap
       metadata: {name: one}
       data: {a: b}
-      wonder: 1
+      bogus: 1
   steps:
-  - run: create -f odd.yaml
+  - run: create -f unknown-field.yaml
     exit: 1
-    err: 'Error from server (BadRequest): error when creating "odd.yaml": ConfigMap in version "v1" cannot be handled as a ConfigMap: strict decoding error: unknown field "wonder"'
-  - run: create -f odd.yaml --validate=strict
+    err: 'Error from server (BadRequest): error when creating "unknown-field.yaml": ConfigMap in version "v1" cannot be handled as a ConfigMap: strict decoding error: unknown field "bogus"'
+  - run: create -f unknown-field.yaml --validate=strict
     exit: 1
-    err: /Error from server \(BadRequest\).*strict decoding error. unknown field "wonder"/
-  - run: create -f odd.yaml --validate=warn
+    err: /Error from server \(BadRequest\).*strict decoding error. unknown field "bogus"/
+  - run: create -f unknown-field.yaml --validate=warn
     out: configmap/one created
-    err: 'Warning: unknown field "wonder"'
-  - run: replace -f odd.yaml --validate=ignore
+    err: 'Warning: unknown field "bogus"'
+  - run: replace -f unknown-field.yaml --validate=ignore
     out: configmap/one replaced
-  - run: get configmap one -o jsonpath='{.wonder}{.data}'
+  - run: get configmap one -o jsonpath='{.bogus}{.data}'
     out: '{"a":"b"}'
-  - run: apply -f odd.yaml --validate=false
+  - run: apply -f unknown-field.yaml --validate=false
     out: configmap/one configured
     err: /Warning. resource configmaps.one is missing.*/
 
@@ -66,11 +66,11 @@
   - run: create -f -
     stdin: |
       apiVersion: example.com/v1
-      kind: Wonder
+      kind: Bogus
       metadata: {name: one}
     exit: 1
     err: |
-      error: resource mapping not found for name: "one" namespace: "" from "STDIN": no matches for kind "Wonder" in version "example.com/v1"
+      error: resource mapping not found for name: "one" namespace: "" from "STDIN": no matches for kind "Bogus" in version "example.com/v1"
       ensure CRDs are installed first
 
 - name: invalid files
@@ -208,9 +208,9 @@
       * spec.ports[1].name: Required value
       * spec.ports[1]: Duplicate value: <any>
   - run: create service clusterip web --tcp=80
-  - run: patch service web -p '{"spec":{"type":"Wonder"}}'
+  - run: patch service web -p '{"spec":{"type":"Bogus"}}'
     exit: 1
-    err: 'The Service "web" is invalid: spec.type: Unsupported value: "Wonder": supported values: "ClusterIP", "ExternalName", "LoadBalancer", "NodePort"'
+    err: 'The Service "web" is invalid: spec.type: Unsupported value: "Bogus": supported values: "ClusterIP", "ExternalName", "LoadBalancer", "NodePort"'
 
 - name: the cluster IP of a service is immutable
   steps:
@@ -237,7 +237,7 @@
   - run: patch job once -p '{"spec":{"parallelism":2,"suspend":true}}'
     out: job.batch/once patched
 
-- name: a claim may only grow
+- name: the access modes of a claim are immutable
   steps:
   - run: create -f -
     stdin: |
@@ -338,11 +338,11 @@
     stdin: |
       apiVersion: rbac.authorization.k8s.io/v1
       kind: RoleBinding
-      metadata: {name: odd}
-      roleRef: {kind: Wonder, name: x, apiGroup: rbac.authorization.k8s.io}
+      metadata: {name: sample}
+      roleRef: {kind: Bogus, name: x, apiGroup: rbac.authorization.k8s.io}
       subjects: [{kind: User, name: ann, apiGroup: rbac.authorization.k8s.io}]
     exit: 1
-    err: 'The RoleBinding "odd" is invalid: roleRef.kind: Unsupported value: "Wonder": supported values: "Role", "ClusterRole"'
+    err: 'The RoleBinding "sample" is invalid: roleRef.kind: Unsupported value: "Bogus": supported values: "Role", "ClusterRole"'
   - run: create rolebinding readers --role=reader --user=ann
   - run: create rolebinding readers --role=reader --user=ann
     exit: 1

@@ -14,18 +14,18 @@ const END: &str = "<!-- end -->\n";
 #[derive(Default)]
 struct Row {
     works: usize,
-    not_yet: Vec<String>,
+    known_failures: Vec<String>,
     is_unsupported: bool,
 }
 
 /// Panics if the documentation is out of date with the cases, or updates it if `UPDATE_DOCS=1`. Assumes that all cases
-/// have passed, except those for which `is_not_yet` returns true.
-pub(crate) fn compare(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) {
+/// have passed, except those for which `is_known_failure` returns true.
+pub(crate) fn compare(cases: &[Case], is_known_failure: impl Fn(&Case) -> bool) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/resource-api.md");
     let text = std::fs::read_to_string(&path).unwrap();
     let (before, rest) = text.split_once(BEGIN).unwrap();
     let (documented, after) = rest.split_once(END).unwrap();
-    let table = table(cases, is_not_yet);
+    let table = table(cases, is_known_failure);
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(&path, format!("{before}{BEGIN}{table}{END}{after}")).unwrap();
         return;
@@ -36,15 +36,15 @@ pub(crate) fn compare(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) {
     );
 }
 
-fn table(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) -> String {
+fn table(cases: &[Case], is_known_failure: impl Fn(&Case) -> bool) -> String {
     let mut rows: BTreeMap<String, Row> = BTreeMap::new();
     for case in cases {
         let commands = commands(case);
-        if is_not_yet(case) {
+        if is_known_failure(case) {
             // The last command is the one under test.
             if let Some(command) = commands.last() {
                 let row = rows.entry(command.clone()).or_default();
-                row.not_yet.push(case.name.clone());
+                row.known_failures.push(case.name.clone());
             }
             continue;
         }
@@ -67,8 +67,8 @@ fn table(cases: &[Case], is_not_yet: impl Fn(&Case) -> bool) -> String {
         } else {
             (row.works.to_string(), "")
         };
-        let not_yet = row.not_yet.join("; ");
-        table += &format!("| `{command}` | {works} | {not_yet} | {out_of_scope} |\n");
+        let known_failures = row.known_failures.join("; ");
+        table += &format!("| `{command}` | {works} | {known_failures} | {out_of_scope} |\n");
     }
     table
 }

@@ -63,7 +63,7 @@ impl Servers {
 
     /// Returns etcd's log, which contains only errors.
     pub(crate) fn etcd_log(&mut self) -> String {
-        let lines = self.etcd.node.logged("");
+        let lines = self.etcd.node.logs_containing("");
         lines.iter().map(|line| format!("{line}\n")).collect()
     }
 }

@@ -30,7 +30,7 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
     }
 
     // The soft limit is raised to the hard one.
-    let mut node = Node::start_under(&["prlimit", "--nofile=100:200"], copy.path(), &FLAGS);
+    let mut node = Node::start_with_wrapper(&["prlimit", "--nofile=100:200"], copy.path(), &FLAGS);
     node.wait_for_log("the open file limit is low");
     let client = connect(&node).await;
     assert!(read_all(&client).await.unwrap() == template.expected);
@@ -95,7 +95,7 @@ async fn low_memory_limit_fails_startup_and_loses_no_acknowledged_write() {
     let mut acknowledged = Vec::new();
     for mebibytes in [1400, 1700] {
         let limit = format!("--as={}", mebibytes << 20);
-        let node = Node::start_under(&["prlimit", &limit], &data, &FLAGS);
+        let node = Node::start_with_wrapper(&["prlimit", &limit], &data, &FLAGS);
         let client = connect(&node).await;
         for number in 0..40 {
             let key = format!("{mebibytes}/{number}");

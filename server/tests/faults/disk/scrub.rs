@@ -53,7 +53,7 @@ async fn scrub_detects_corruption_in_unread_data() {
     let copy = template.copy();
     let segment = files_matching(copy.path(), ".wal").remove(0);
     let flags = ["--memory-budget", "64MiB", "--scrub-rate", "1MiB"];
-    let node = Node::start_under(&[], copy.path(), &flags);
+    let node = Node::start_with_wrapper(&[], copy.path(), &flags);
     flip(&segment, 8 * 1000);
     let reason = stop_reason(node);
     for fragment in [

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::{Options, StateMachine};
 use crate::engine::{Batch, StateEngine, Step, meta};
 use crate::schema;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 
@@ -27,7 +27,7 @@ impl StateMachine {
         let pins = self.reader.pins.clone();
         let _exclusive = pins.exclusive();
         let mut batch = Batch::default();
-        for family in Family::ALL {
+        for family in ColumnFamily::ALL {
             self.engine.scan(family, &[], None, &mut |key, _, _| {
                 batch.delete(family, |out| out.extend_from_slice(key));
                 Step::Next
@@ -115,7 +115,7 @@ impl StateMachine {
 /// Records in the new state the entry at which it was installed.
 fn mark_installed(batch: &mut Batch, applied: LogId) {
     batch.put(
-        Family::Meta,
+        ColumnFamily::Meta,
         |out| out.extend_from_slice(schema::META_INSTALLED),
         |out| schema::put_log_id(out, applied),
     );

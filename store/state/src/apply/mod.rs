@@ -27,7 +27,7 @@ use crate::mvcc::reader::{Reader, View};
 use crate::mvcc::response_budget::ResponseBudget;
 use crate::mvcc::writer::Writer;
 use crate::schema;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::entry::{Entry, LogId, Payload};
 use crate::types::error::{StoreError, Unsupported};
 use crate::types::feature_level;
@@ -305,21 +305,21 @@ impl StateMachine {
         {
             if has_new_term {
                 self.batch.put(
-                    Family::Meta,
+                    ColumnFamily::Meta,
                     |out| out.extend_from_slice(schema::META_TERMS),
                     |out| schema::put_terms(out, &self.terms),
                 );
             }
             if feature_level != self.feature_level {
                 self.batch.put(
-                    Family::Meta,
+                    ColumnFamily::Meta,
                     |out| out.extend_from_slice(schema::META_FORMAT),
                     |out| schema::put_feature_level(out, feature_level),
                 );
             }
             let membership = (self.membership.log_id, &*self.encoded_membership);
             self.batch.put(
-                Family::Meta,
+                ColumnFamily::Meta,
                 |out| out.extend_from_slice(schema::META_STATE),
                 |out| {
                     // Currently the retained revision always equals the compacted revision.
@@ -423,7 +423,7 @@ impl StateMachine {
         }
     }
 
-    /// Replaces a stripped index entry with its full record, if that is still the latest version.
+    /// Reloads the evicted value of an index entry, if that is still the latest version.
     fn cache_record(&mut self, record: Record) {
         let entry = self.indexes.working().get(record.key());
         if !self.is_too_large(&record)
@@ -454,30 +454,30 @@ impl StateMachine {
         for change in sets.iter().flat_map(|set| &set.changes) {
             if self.is_too_large(&change.record)
                 && let Some(entry) = self.indexes.working().get(change.record.key())
-                && entry.is_strippable()
+                && entry.is_evictable()
             {
-                let stripped = entry.strip(&mut self.scratch);
-                self.indexes.insert(stripped);
+                let evicted = entry.evict_value(&mut self.scratch);
+                self.indexes.insert(evicted);
             }
         }
     }
 
-    /// Strips values leaf by leaf, until the rest fits. Skips leaves that were used since the clock hand last passed.
+    /// Evicts values leaf by leaf, until the rest fits. Skips leaves that were used since the clock hand last passed.
     fn strip_beyond_budget(&mut self) {
         let mut wraps = 0;
-        // The first pass may find only recently used leaves. After the second, everything strippable is stripped.
+        // The first pass may find only recently used leaves. After the second, every evictable value is evicted.
         while self.indexes.cached_bytes() > self.value_budget() && wraps < 3 {
             let Some((is_used, entries)) = self.indexes.working().clock(&self.cache.hand) else {
                 self.cache.hand.clear();
                 wraps += 1;
                 continue;
             };
-            let stripped: Vec<IndexEntry> = if is_used {
+            let evicted: Vec<IndexEntry> = if is_used {
                 Vec::new()
             } else {
-                let entries = entries.iter().filter(|entry| entry.is_strippable());
+                let entries = entries.iter().filter(|entry| entry.is_evictable());
                 entries
-                    .map(|entry| entry.strip(&mut self.scratch))
+                    .map(|entry| entry.evict_value(&mut self.scratch))
                     .collect()
             };
             self.cache.hand.clear();
@@ -485,7 +485,7 @@ impl StateMachine {
                 self.cache.hand.extend_from_slice(last.key());
                 self.cache.hand.push(0);
             }
-            for entry in stripped {
+            for entry in evicted {
                 self.indexes.insert(entry);
             }
         }
@@ -549,7 +549,7 @@ fn read_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<u32, S
     }
     let mut batch = Batch::default();
     batch.put(
-        Family::Meta,
+        ColumnFamily::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
         |out| schema::put_feature_level(out, feature_level::OLDEST),
     );
@@ -562,11 +562,8 @@ fn read_index(engine: &dyn StateEngine, leases: &Leases) -> Result<(Index, usize
     let (mut builder, mut bytes) = (Builder::default(), 0);
     let mut scratch = Vec::new();
     let mut failure = None;
-    engine.scan(
-        Family::Index,
-        &[],
-        None,
-        &mut |key, stored, _| match schema::decode_index_entry(&mut scratch, key, stored) {
+    engine.scan(ColumnFamily::Index, &[], None, &mut |key, stored, _| {
+        match schema::decode_index_entry(&mut scratch, key, stored) {
             Ok(entry) => {
                 bytes += entry.fixed_bytes();
                 leases.move_key(key, 0, entry.meta().lease);
@@ -577,8 +574,8 @@ fn read_index(engine: &dyn StateEngine, leases: &Leases) -> Result<(Index, usize
                 failure = Some(error);
                 Step::Stop
             }
-        },
-    )?;
+        }
+    })?;
     failure.map_or_else(|| Ok((builder.finish(), bytes)), Err)
 }
 
@@ -668,7 +665,7 @@ fn apply_command(
     caller: Caller<'_>,
     op: &Op,
 ) -> Result<Result<CommandResponse, RequestError>, StoreError> {
-    if let Some(error) = writer.alarms.rejects(op) {
+    if let Some(error) = writer.alarms.error_for(op) {
         return Ok(Err(error));
     }
     let access = Access::Command(op);

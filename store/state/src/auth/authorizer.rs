@@ -296,7 +296,7 @@ mod tests {
             grant("ann", "team"),
             Change::Enable(AuthEnableRequest {}),
         ] {
-            auth.change(&change).unwrap();
+            auth.apply(&change).unwrap();
         }
         auth
     }

@@ -22,7 +22,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use self::ranges::Ranges;
 use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::{AuthItem, Family};
+use crate::schema::{AuthItem, ColumnFamily};
 use crate::types::auth_error::AuthError;
 use crate::types::error::StoreError;
 
@@ -94,22 +94,27 @@ impl Auth {
         let (mut auth, mut failure) = (Self::default(), None);
         let mut users = Vec::new();
         let (start, end) = schema::auth_bounds();
-        engine.scan(Family::Meta, &start, Some(&end), &mut |key, value, _| {
-            match schema::auth_item(key, value) {
-                Ok(AuthItem::Enabled(is_enabled)) => {
-                    auth.enabled = Some(is_enabled);
+        engine.scan(
+            ColumnFamily::Meta,
+            &start,
+            Some(&end),
+            &mut |key, value, _| {
+                match schema::auth_item(key, value) {
+                    Ok(AuthItem::Enabled(is_enabled)) => {
+                        auth.enabled = Some(is_enabled);
+                    }
+                    // 0 is the revision of an etcd that was never started.
+                    Ok(AuthItem::Revision(revision)) => auth.revision = revision.max(1),
+                    Ok(AuthItem::Role(role)) => auth.insert_role(role),
+                    Ok(AuthItem::User(user)) => users.push(user),
+                    Err(error) => {
+                        failure = Some(error);
+                        return Step::Stop;
+                    }
                 }
-                // 0 is the revision of an etcd that was never started.
-                Ok(AuthItem::Revision(revision)) => auth.revision = revision.max(1),
-                Ok(AuthItem::Role(role)) => auth.insert_role(role),
-                Ok(AuthItem::User(user)) => users.push(user),
-                Err(error) => {
-                    failure = Some(error);
-                    return Step::Stop;
-                }
-            }
-            Step::Next
-        })?;
+                Step::Next
+            },
+        )?;
         if let Some(error) = failure {
             return Err(error);
         }
@@ -178,7 +183,7 @@ impl Auth {
     }
 
     /// Applies a change and returns the edits to persist. Follows etcd's rules and its order of checks.
-    pub(crate) fn change(&mut self, change: &Change) -> Result<Vec<Edit>, AuthError> {
+    pub(crate) fn apply(&mut self, change: &Change) -> Result<Vec<Edit>, AuthError> {
         let mut edits = match change {
             Change::Enable(_) => return self.enable(),
             Change::Disable(_) if !self.is_enabled() => return Ok(Vec::new()),

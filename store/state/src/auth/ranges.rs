@@ -136,7 +136,6 @@ mod tests {
 
     #[test]
     fn merged_ranges_cover_what_the_single_permissions_allow_together() {
-        eprintln!("seed 31");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         let all = all_keys();
         let mut covered = 0;

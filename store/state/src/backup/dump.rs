@@ -4,7 +4,7 @@ use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
 use crate::engine::{StateEngine, Step, meta};
 use crate::schema;
-use crate::schema::{Family, Op};
+use crate::schema::{ColumnFamily, Op};
 use crate::types::error::StoreError;
 use crate::types::record::Fields;
 use crate::types::snapshot_meta::SnapshotMeta;
@@ -94,7 +94,7 @@ pub fn summary(engine: &dyn StateEngine) -> Result<Summary, StoreError> {
 /// Counts the live keys.
 pub fn live_keys(engine: &dyn StateEngine) -> Result<u64, StoreError> {
     let mut count = 0;
-    engine.scan_once(Family::Index, b"", None, &mut |_, _, _| {
+    engine.scan_uncached(ColumnFamily::Index, b"", None, &mut |_, _, _| {
         count += 1;
         Step::Next
     })?;
@@ -105,32 +105,32 @@ pub fn live_keys(engine: &dyn StateEngine) -> Result<u64, StoreError> {
 /// engine cannot continue reading. An item that cannot be decoded is visited as [`Item::Corrupt`].
 pub fn items(
     engine: &dyn StateEngine,
-    family: Family,
+    family: ColumnFamily,
     filter: &Filter<'_>,
     visit: &mut dyn FnMut(Item<'_>) -> bool,
 ) -> Result<(), StoreError> {
     let mut from = Vec::new();
     match family {
-        Family::Kv => schema::put_kv_bound(&mut from, filter.prefix),
-        Family::Index => from.extend_from_slice(filter.prefix),
-        Family::Changelog => {
+        ColumnFamily::Kv => schema::put_kv_bound(&mut from, filter.prefix),
+        ColumnFamily::Index => from.extend_from_slice(filter.prefix),
+        ColumnFamily::Changelog => {
             from.extend_from_slice(&schema::log_bound(filter.from_revision.max(0)))
         }
-        Family::Meta => {}
+        ColumnFamily::Meta => {}
     }
-    let is_sorted_by_key = matches!(family, Family::Kv | Family::Index);
+    let is_sorted_by_key = matches!(family, ColumnFamily::Kv | ColumnFamily::Index);
     let start = from.clone();
     let mut scratch = Vec::new();
-    engine.scan_once(family, &from, None, &mut |key, value, _| {
+    engine.scan_uncached(family, &from, None, &mut |key, value, _| {
         // Keys are escaped byte by byte, so a key keeps its prefix in the escaped form.
         if is_sorted_by_key && !key.starts_with(&start) {
             return Step::Stop;
         }
         let should_continue = match family {
-            Family::Kv => version(key, value, filter, visit),
-            Family::Index => live(&mut scratch, key, value, filter, visit),
-            Family::Changelog => change(key, value, filter, visit),
-            Family::Meta => Ok(visit(Item::Meta { name: key, value })),
+            ColumnFamily::Kv => version(key, value, filter, visit),
+            ColumnFamily::Index => live(&mut scratch, key, value, filter, visit),
+            ColumnFamily::Changelog => change(key, value, filter, visit),
+            ColumnFamily::Meta => Ok(visit(Item::Meta { name: key, value })),
         };
         let should_continue =
             should_continue.unwrap_or_else(|error| visit(Item::Corrupt { key, value, error }));

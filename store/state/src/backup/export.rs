@@ -26,7 +26,7 @@ use crate::cluster::alarms::Alarms;
 use crate::engine::{StateEngine, Step};
 use crate::mvcc::reader::{Reader, View};
 use crate::schema;
-use crate::schema::{Family, Op};
+use crate::schema::{ColumnFamily, Op};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::record::{Fields, Record};
@@ -168,7 +168,7 @@ fn collect_versions<'f>(
     let (mut visited, mut is_stale, mut failure) = (0_u64, false, None);
     state
         .engine
-        .scan_once(Family::Kv, &[], None, &mut |key, value, _| {
+        .scan_uncached(ColumnFamily::Kv, &[], None, &mut |key, value, _| {
             is_stale = visited == 0 && reader.view().compact_revision != state.compact_revision;
             if is_stale {
                 return Step::Stop;
@@ -258,7 +258,7 @@ fn put_verbatim<W: Write + Seek>(
 ) -> Result<(), ExportError> {
     let prefix = schema::bucket_prefix(bucket);
     let (mut visited, mut outcome) = (0_u64, Ok(()));
-    engine.scan_once(Family::Meta, &prefix, None, &mut |key, value, _| {
+    engine.scan_uncached(ColumnFamily::Meta, &prefix, None, &mut |key, value, _| {
         let Some(key) = key.strip_prefix(&*prefix) else {
             return Step::Stop;
         };

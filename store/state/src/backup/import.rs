@@ -21,7 +21,7 @@ use crate::auth::Auth;
 use crate::cluster::members::Members;
 use crate::engine::{Batch, StateEngine, Step};
 use crate::schema;
-use crate::schema::{Family, Op};
+use crate::schema::{ColumnFamily, Op};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::feature_level;
@@ -173,7 +173,7 @@ pub fn import(
             };
             import
                 .batch
-                .put(Family::Meta, put, |out| out.extend_from_slice(value));
+                .put(ColumnFamily::Meta, put, |out| out.extend_from_slice(value));
             import.write_if_large()?;
             Ok(())
         })?;
@@ -208,14 +208,14 @@ pub fn import(
         prune(engine, compact_revision)?;
     }
     batch.put(
-        Family::Meta,
+        ColumnFamily::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
         |out| schema::put_feature_level(out, feature_level::OLDEST),
     );
     let membership = &initial_state.membership;
     let encoded = membership.membership.encode();
     batch.put(
-        Family::Meta,
+        ColumnFamily::Meta,
         |out| out.extend_from_slice(schema::META_STATE),
         |out| {
             let membership = (membership.log_id, &*encoded);
@@ -233,9 +233,9 @@ pub fn import(
     let bootstrap = Bootstrap {
         members: initial_state.members.clone(),
     };
-    if members.change(&Change::Bootstrap(bootstrap)) == Ok(true) {
+    if members.apply(&Change::Bootstrap(bootstrap)) == Ok(true) {
         batch.put(
-            Family::Meta,
+            ColumnFamily::Meta,
             |out| out.extend_from_slice(schema::META_MEMBERS),
             |out| schema::put_members(out, &members),
         );
@@ -308,20 +308,20 @@ impl Import<'_> {
         let key = &*version.key;
         let batch = &mut self.batch;
         batch.put(
-            Family::Kv,
+            ColumnFamily::Kv,
             |out| schema::put_kv_key(out, key, main),
             |out| schema::put_kv_value(out, op, sub, &record),
         );
         // Watchers can still request the changes from the compacted revision on.
         if main >= self.compacted {
             batch.put(
-                Family::Changelog,
+                ColumnFamily::Changelog,
                 |out| schema::put_log_key(out, main, sub),
                 |out| schema::put_log_value(out, op, key),
             );
         }
         if is_deletion {
-            batch.delete(Family::Index, |out| out.extend_from_slice(key));
+            batch.delete(ColumnFamily::Index, |out| out.extend_from_slice(key));
         } else {
             let meta = VersionMeta {
                 create_revision: version.create_revision,
@@ -331,7 +331,7 @@ impl Import<'_> {
                 value_len: version.value.len() as u64,
             };
             batch.put(
-                Family::Index,
+                ColumnFamily::Index,
                 |out| out.extend_from_slice(key),
                 |out| schema::put_index_entry(out, &meta),
             );
@@ -346,13 +346,13 @@ impl Import<'_> {
         self.write()?;
         let (mut plain, mut stored) = (Vec::new(), Vec::new());
         schema::put_kv_key(&mut plain, key, revision);
-        let found = self
-            .engine
-            .get(Family::Kv, &plain, &mut |value| stored = value.to_vec())?;
+        let found = self.engine.get(ColumnFamily::Kv, &plain, &mut |value| {
+            stored = value.to_vec()
+        })?;
         if found {
             let (_, sub, _) = schema::kv_value(&stored)?;
             self.batch.put(
-                Family::Kv,
+                ColumnFamily::Kv,
                 |out| schema::put_superseded_kv_key(out, key, revision, sub),
                 |out| out.extend_from_slice(&stored),
             );
@@ -404,14 +404,14 @@ fn for_each_item(
 fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
     let mut batch = Batch::default();
     batch.delete_range(
-        Family::Changelog,
+        ColumnFamily::Changelog,
         |_| {},
         |out| out.extend_from_slice(&schema::log_bound(compacted)),
     );
     let (mut from, mut current, mut is_key_done) = (Vec::new(), Vec::new(), false);
     loop {
         let (mut failure, mut next, mut pruned_changes) = (None, None, Vec::new());
-        engine.scan(Family::Kv, &from, None, &mut |key, value, _| {
+        engine.scan(ColumnFamily::Kv, &from, None, &mut |key, value, _| {
             if batch.bytes() >= MAX_BATCH_BYTES {
                 next = Some(key.to_vec());
                 return Step::Stop;
@@ -442,7 +442,7 @@ fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
                 }
             };
             if is_pruned {
-                batch.delete(Family::Kv, |out| out.extend_from_slice(key));
+                batch.delete(ColumnFamily::Kv, |out| out.extend_from_slice(key));
             }
             Step::Next
         })?;
@@ -450,7 +450,7 @@ fn prune(engine: &dyn StateEngine, compacted: i64) -> Result<(), StoreError> {
             return Err(failure);
         }
         for sub in pruned_changes {
-            batch.delete(Family::Changelog, |out| {
+            batch.delete(ColumnFamily::Changelog, |out| {
                 schema::put_log_key(out, compacted, sub)
             });
         }

@@ -261,7 +261,6 @@ mod tests {
 
     #[test]
     fn versions_are_sorted_whether_or_not_they_fit_in_memory() {
-        eprintln!("seed 71");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         let mut versions: Vec<(i64, u32, bool, Vec<u8>)> = (0..3000_i64)
             .map(|pos| {

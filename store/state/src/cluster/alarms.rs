@@ -49,7 +49,7 @@ impl Alarms {
     /// Returns the error for a command that the active alarms reject; `None` if it is allowed.
     ///
     /// `CORRUPT` rejects every write, even one that would free space. `NOSPACE` rejects only writes that need space.
-    pub fn rejects(&self, op: &Op) -> Option<RequestError> {
+    pub fn error_for(&self, op: &Op) -> Option<RequestError> {
         if self.active.is_empty() {
             return None;
         }
@@ -76,7 +76,7 @@ impl Alarms {
     }
 
     /// Applies a request. Returns the affected alarms and whether any changed.
-    pub(crate) fn change(&mut self, request: &AlarmRequest) -> (Vec<AlarmMember>, bool) {
+    pub(crate) fn apply(&mut self, request: &AlarmRequest) -> (Vec<AlarmMember>, bool) {
         let key = (request.alarm, request.member_id);
         let entry = AlarmMember {
             member_id: request.member_id,

@@ -65,7 +65,7 @@ impl Members {
 
     /// Applies a change and returns whether the table changed. A node's table changes only through commands; other
     /// callers use this on a copy, to look ahead.
-    pub fn change(&mut self, change: &Change) -> Result<bool, RequestError> {
+    pub fn apply(&mut self, change: &Change) -> Result<bool, RequestError> {
         let has_changed = match change {
             Change::Bootstrap(bootstrap) => self.bootstrap(&bootstrap.members),
             Change::Add(add) => self.add(add)?,
@@ -264,7 +264,7 @@ mod tests {
     fn two() -> Members {
         let mut members = Members::default();
         let voters = vec![member(2, false), member(1, false)];
-        assert_eq!(members.change(&bootstrap(voters)), Ok(true));
+        assert_eq!(members.apply(&bootstrap(voters)), Ok(true));
         members
     }
 
@@ -272,14 +272,11 @@ mod tests {
     fn the_first_members_are_set_only_once_and_need_a_voter() {
         let mut members = Members::default();
         for none in [vec![], vec![member(1, true)], vec![member(0, false)]] {
-            assert_eq!(members.change(&bootstrap(none)), Ok(false));
+            assert_eq!(members.apply(&bootstrap(none)), Ok(false));
         }
         assert_eq!((members.is_empty(), members.version()), (true, 0));
         let mut members = two();
-        assert_eq!(
-            members.change(&bootstrap(vec![member(3, false)])),
-            Ok(false)
-        );
+        assert_eq!(members.apply(&bootstrap(vec![member(3, false)])), Ok(false));
         assert_eq!((ids(&members), members.version()), (vec![1, 2], 1));
     }
 
@@ -288,23 +285,23 @@ mod tests {
         let mut members = Members::default();
         let third = member(3, false);
         assert_eq!(
-            members.change(&add(third.clone())),
+            members.apply(&add(third.clone())),
             Err(RequestError::NoVoter)
         );
         let mut members = two();
-        assert_eq!(members.change(&add(third.clone())), Ok(true));
+        assert_eq!(members.apply(&add(third.clone())), Ok(true));
         assert_eq!(ids(&members), [1, 2, 3]);
         assert_eq!(
-            members.change(&add(third)),
+            members.apply(&add(third)),
             Err(RequestError::MemberExists(3))
         );
         let mut other = member(4, false);
         other.peer_urls.push("http://m1:2380".to_owned());
         let used = RequestError::PeerUrlExists("http://m1:2380".to_owned());
-        assert_eq!(members.change(&add(other)), Err(used));
+        assert_eq!(members.apply(&add(other)), Err(used));
         let zero_id = add(Member::default());
         assert_eq!(
-            members.change(&zero_id),
+            members.apply(&zero_id),
             Err(RequestError::MemberNotFound(0))
         );
         assert_eq!(members.version(), 2, "rejected changes have no effect");
@@ -313,25 +310,25 @@ mod tests {
     #[test]
     fn the_number_of_learners_is_limited_and_promoted_learners_vote() {
         let mut members = two();
-        assert_eq!(members.change(&add(member(3, true))), Ok(true));
+        assert_eq!(members.apply(&add(member(3, true))), Ok(true));
         let fourth = add(member(4, true));
-        assert_eq!(members.change(&fourth), Err(RequestError::TooManyLearners));
+        assert_eq!(members.apply(&fourth), Err(RequestError::TooManyLearners));
         assert_eq!(members.voters().count(), 2);
-        assert_eq!(members.change(&promote(3)), Ok(true));
+        assert_eq!(members.apply(&promote(3)), Ok(true));
         assert_eq!(members.voters().count(), 3);
-        let again = members.change(&promote(3));
+        let again = members.apply(&promote(3));
         assert_eq!(again, Err(RequestError::MemberNotLearner(3)));
         assert_eq!(
-            members.change(&promote(9)),
+            members.apply(&promote(9)),
             Err(RequestError::MemberNotFound(9))
         );
-        assert_eq!(members.change(&fourth), Ok(true));
+        assert_eq!(members.apply(&fourth), Ok(true));
     }
 
     #[test]
     fn a_removed_member_never_returns_and_the_last_voter_cannot_be_removed() {
         let mut members = two();
-        assert_eq!(members.change(&remove(1)), Ok(true));
+        assert_eq!(members.apply(&remove(1)), Ok(true));
         assert!(members.is_removed(1));
         for rejected in [
             remove(1),
@@ -341,17 +338,17 @@ mod tests {
             publish(1, "one"),
         ] {
             assert_eq!(
-                members.change(&rejected),
+                members.apply(&rejected),
                 Err(RequestError::MemberRemoved(1))
             );
         }
         assert_eq!(
-            members.change(&remove(3)),
+            members.apply(&remove(3)),
             Err(RequestError::MemberNotFound(3))
         );
-        assert_eq!(members.change(&add(member(3, true))), Ok(true));
-        assert_eq!(members.change(&remove(2)), Err(RequestError::NoVoter));
-        assert_eq!(members.change(&remove(3)), Ok(true));
+        assert_eq!(members.apply(&add(member(3, true))), Ok(true));
+        assert_eq!(members.apply(&remove(2)), Err(RequestError::NoVoter));
+        assert_eq!(members.apply(&remove(3)), Ok(true));
         assert_eq!((ids(&members), members.version()), (vec![2], 4));
         assert_eq!(Vec::from_iter(members.removed()), [1, 3]);
     }
@@ -359,9 +356,9 @@ mod tests {
     #[test]
     fn changing_a_peer_url_or_a_name_changes_nothing_else() {
         let mut members = two();
-        members.change(&add(member(3, true))).unwrap();
-        assert_eq!(members.change(&publish(3, "three")), Ok(true));
-        assert_eq!(members.change(&update(3, "http://x:1")), Ok(true));
+        members.apply(&add(member(3, true))).unwrap();
+        assert_eq!(members.apply(&publish(3, "three")), Ok(true));
+        assert_eq!(members.apply(&update(3, "http://x:1")), Ok(true));
         let expected = Member {
             id: 3,
             name: "three".to_owned(),
@@ -372,12 +369,12 @@ mod tests {
         assert_eq!(members.get(3), Some(&expected));
         let version = members.version();
         for same in [publish(3, "three"), update(3, "http://x:1")] {
-            assert_eq!(members.change(&same), Ok(false), "nothing is new");
+            assert_eq!(members.apply(&same), Ok(false), "nothing is new");
         }
         assert_eq!(members.version(), version);
-        let used = members.change(&update(3, "http://m2:2380"));
+        let used = members.apply(&update(3, "http://m2:2380"));
         assert!(matches!(used, Err(RequestError::PeerUrlExists(_))));
-        let unknown = members.change(&publish(9, "nine"));
+        let unknown = members.apply(&publish(9, "nine"));
         assert_eq!(unknown, Err(RequestError::MemberNotFound(9)));
     }
 }

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_terms_are_forgotten() {
+    fn the_oldest_terms_are_dropped() {
         let mut terms = TermHistory::default();
         for term in 1..=MAX_TERMS as u64 + 1 {
             terms.begin(id(term, term * 10));
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn terms_that_do_not_follow_each_other_are_rejected() {
+    fn out_of_order_terms_are_rejected() {
         for first_entries in [[(2, 5), (2, 6)], [(3, 5), (2, 6)], [(2, 5), (3, 5)]] {
             let first_entries = first_entries.map(|(term, index)| id(term, index));
             assert_eq!(

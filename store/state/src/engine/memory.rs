@@ -14,7 +14,7 @@ use super::Visitor;
 use super::checkpoint::Checkpoint;
 use super::serialized_snapshot;
 use crate::schema;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::schema::retention::Retention;
 use crate::types::error::StoreError;
 
@@ -35,10 +35,10 @@ pub struct MemoryEngine {
 
 #[derive(Default)]
 struct State {
-    live: [Map; Family::ALL.len()],
-    flushed: [Map; Family::ALL.len()],
+    live: [Map; ColumnFamily::ALL.len()],
+    flushed: [Map; ColumnFamily::ALL.len()],
     /// Writes since the last flush, in their order.
-    unflushed: Vec<(Family, Write)>,
+    unflushed: Vec<(ColumnFamily, Write)>,
     live_bytes: u64,
     horizon: i64,
     fails_writes: bool,
@@ -84,7 +84,7 @@ impl MemoryEngine {
 impl StateEngine for MemoryEngine {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -97,7 +97,7 @@ impl StateEngine for MemoryEngine {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -147,12 +147,12 @@ impl StateEngine for MemoryEngine {
 
     fn durable_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         let state = self.state.read();
-        Ok(state.flushed[Family::Meta as usize]
+        Ok(state.flushed[ColumnFamily::Meta as usize]
             .get(key)
             .map(|value| value.to_vec()))
     }
 
-    fn set_horizon(&self, revision: i64) {
+    fn set_gc_horizon(&self, revision: i64) {
         let mut state = self.state.write();
         state.horizon = state.horizon.max(revision);
     }
@@ -162,12 +162,12 @@ impl StateEngine for MemoryEngine {
         state.check_writable("create a checkpoint")?;
         state.flush();
         let mut image = Vec::new();
-        for family in Family::ALL {
+        for family in ColumnFamily::ALL {
             for (key, value) in &state.flushed[family as usize] {
                 serialized_snapshot::put_item(&mut image, family, key, value);
             }
         }
-        let meta = state.flushed[Family::Meta as usize].get(schema::META_STATE);
+        let meta = state.flushed[ColumnFamily::Meta as usize].get(schema::META_STATE);
         let meta = meta.map(|stored| schema::state(stored)).transpose()?;
         Checkpoint::from_image(image, meta)
     }
@@ -198,15 +198,15 @@ impl State {
 
     fn compact(&mut self, picks: &mut dyn FnMut(&[u8]) -> bool) {
         let mut retention = Retention::new(self.horizon);
-        let dropped: Vec<_> = self.flushed[Family::Kv as usize]
+        let dropped: Vec<_> = self.flushed[ColumnFamily::Kv as usize]
             .iter()
             .filter(|(key, _)| picks(key) && !retention.keeps(key))
             .map(|(key, _)| key.clone())
             .collect();
         for key in dropped {
             // A version is written only once: under this key `live` holds the same item, or none any more.
-            self.flushed[Family::Kv as usize].remove(&key);
-            self.live[Family::Kv as usize].remove(&key);
+            self.flushed[ColumnFamily::Kv as usize].remove(&key);
+            self.live[ColumnFamily::Kv as usize].remove(&key);
         }
         self.count_live_bytes();
     }

@@ -4,7 +4,7 @@ use super::StateEngine;
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
 use crate::cluster::term_history::TermHistory;
-use crate::schema::{self, Family};
+use crate::schema::{self, ColumnFamily};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::snapshot_meta::SnapshotMeta;
@@ -21,7 +21,7 @@ pub fn durable(engine: &dyn StateEngine) -> Result<Option<SnapshotMeta>, StoreEr
 /// The cluster's feature level as of the last write; `None` if nothing was ever written.
 pub(crate) fn feature_level(engine: &dyn StateEngine) -> Result<Option<u32>, StoreError> {
     let mut found = Ok(None);
-    engine.get(Family::Meta, schema::META_FORMAT, &mut |stored| {
+    engine.get(ColumnFamily::Meta, schema::META_FORMAT, &mut |stored| {
         found = schema::stored_feature_level(stored).map(Some);
     })?;
     found
@@ -30,7 +30,7 @@ pub(crate) fn feature_level(engine: &dyn StateEngine) -> Result<Option<u32>, Sto
 /// The alarms as of the last write.
 pub(crate) fn alarms(engine: &dyn StateEngine) -> Result<Alarms, StoreError> {
     let mut found = Ok(Alarms::default());
-    engine.get(Family::Meta, schema::META_ALARMS, &mut |stored| {
+    engine.get(ColumnFamily::Meta, schema::META_ALARMS, &mut |stored| {
         found = schema::alarms(stored);
     })?;
     found
@@ -39,7 +39,7 @@ pub(crate) fn alarms(engine: &dyn StateEngine) -> Result<Alarms, StoreError> {
 /// The table of members as of the last write.
 pub(crate) fn members(engine: &dyn StateEngine) -> Result<Members, StoreError> {
     let mut found = Ok(Members::default());
-    engine.get(Family::Meta, schema::META_MEMBERS, &mut |stored| {
+    engine.get(ColumnFamily::Meta, schema::META_MEMBERS, &mut |stored| {
         found = schema::members(stored);
     })?;
     found
@@ -48,7 +48,7 @@ pub(crate) fn members(engine: &dyn StateEngine) -> Result<Members, StoreError> {
 /// The term history as of the last write.
 pub(crate) fn terms(engine: &dyn StateEngine) -> Result<TermHistory, StoreError> {
     let mut found = Ok(TermHistory::default());
-    engine.get(Family::Meta, schema::META_TERMS, &mut |stored| {
+    engine.get(ColumnFamily::Meta, schema::META_TERMS, &mut |stored| {
         found = schema::terms(stored);
     })?;
     found
@@ -60,7 +60,7 @@ pub(crate) fn terms(engine: &dyn StateEngine) -> Result<TermHistory, StoreError>
 /// uncommitted entry at the same index.
 pub fn installed(engine: &dyn StateEngine) -> Result<Option<LogId>, StoreError> {
     let mut found = Ok(None);
-    engine.get(Family::Meta, schema::META_INSTALLED, &mut |stored| {
+    engine.get(ColumnFamily::Meta, schema::META_INSTALLED, &mut |stored| {
         found = schema::installed(stored).map(Some);
     })?;
     found
@@ -69,7 +69,7 @@ pub fn installed(engine: &dyn StateEngine) -> Result<Option<LogId>, StoreError> 
 /// The snapshot metadata as of the last write.
 pub fn current(engine: &dyn StateEngine) -> Result<Option<SnapshotMeta>, StoreError> {
     let mut found = Ok(None);
-    engine.get(Family::Meta, schema::META_STATE, &mut |stored| {
+    engine.get(ColumnFamily::Meta, schema::META_STATE, &mut |stored| {
         found = schema::state(stored).map(Some);
     })?;
     found

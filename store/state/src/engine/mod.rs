@@ -17,7 +17,7 @@ use checkpoint::Checkpoint;
 #[cfg(not(feature = "rocksdb"))]
 pub use no_rocks as rocks;
 
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::error::StoreError;
 
 /// The next action of a scan, returned by its visitor.
@@ -33,17 +33,17 @@ pub enum Step {
 
 /// Where [`StateEngine::verify`] continues.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VerifyFrom {
+pub struct VerifyPosition {
     /// The family being read.
-    pub family: Family,
+    pub family: ColumnFamily,
     /// Its next key.
     pub key: Vec<u8>,
 }
 
-impl Default for VerifyFrom {
+impl Default for VerifyPosition {
     fn default() -> Self {
         Self {
-            family: Family::ALL[0],
+            family: ColumnFamily::ALL[0],
             key: Vec::new(),
         }
     }
@@ -51,11 +51,11 @@ impl Default for VerifyFrom {
 
 /// The result of [`StateEngine::verify`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerifyProgress {
     /// Bytes of keys and values.
     pub bytes: u64,
     /// Where to continue; `None` if everything was read.
-    pub next: Option<VerifyFrom>,
+    pub next: Option<VerifyPosition>,
 }
 
 /// Called with key, value and the target of a [`Step::Seek`], which is empty on entry.
@@ -75,7 +75,7 @@ pub trait StateEngine: Send + Sync + 'static {
     /// Calls `found` with the value if the key exists; returns whether it does.
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError>;
@@ -85,16 +85,16 @@ pub trait StateEngine: Send + Sync + 'static {
     /// Sees at least what was written before the call, and never a partial batch. The visitor must not call the engine.
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
     ) -> Result<(), StoreError>;
 
     /// Like [`StateEngine::scan`], but does not fill the block cache. For large scans.
-    fn scan_once(
+    fn scan_uncached(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -110,15 +110,15 @@ pub trait StateEngine: Send + Sync + 'static {
     /// Makes everything written so far durable. May be retried after [`StoreError::OutOfSpace`].
     fn flush(&self) -> Result<(), StoreError>;
 
-    /// Reads the durable value of a [`Family::Meta`] key, ignoring unflushed writes.
+    /// Reads the durable value of a [`ColumnFamily::Meta`] key, ignoring unflushed writes.
     fn durable_meta(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 
-    /// Sets the GC horizon: whenever the engine compacts [`Family::Kv`], it may drop the versions that no read at
+    /// Sets the GC horizon: whenever the engine compacts [`ColumnFamily::Kv`], it may drop the versions that no read at
     /// `revision` or later can see. The horizon never decreases; a lower one is ignored.
     ///
     /// Dropped versions stay lost after a crash. So the compaction of older revisions must be durable, and no running
     /// read may need one.
-    fn set_horizon(&self, revision: i64);
+    fn set_gc_horizon(&self, revision: i64);
 
     /// Makes everything durable and copies the state at a batch boundary. Writes continue concurrently, except in an
     /// engine without files.
@@ -136,9 +136,9 @@ pub trait StateEngine: Send + Sync + 'static {
     /// an error. An engine without files has nothing to verify.
     ///
     /// Data in the block cache or the page cache is not read from disk again.
-    fn verify(&self, from: &VerifyFrom, budget: u64) -> Result<Verified, StoreError> {
+    fn verify(&self, from: &VerifyPosition, budget: u64) -> Result<VerifyProgress, StoreError> {
         let _ = (from, budget);
-        Ok(Verified::default())
+        Ok(VerifyProgress::default())
     }
 
     /// The database size in bytes, including unflushed data.
@@ -181,7 +181,7 @@ pub enum Edit<'a> {
 
 #[derive(Debug)]
 struct Write {
-    family: Family,
+    family: ColumnFamily,
     kind: Kind,
     key: Range<usize>,
     /// A value, or the end of a range; a deletion has none.
@@ -210,7 +210,7 @@ impl Batch {
     /// Sets a key; both closures append to the buffer.
     pub fn put(
         &mut self,
-        family: Family,
+        family: ColumnFamily,
         key: impl FnOnce(&mut Vec<u8>),
         value: impl FnOnce(&mut Vec<u8>),
     ) {
@@ -218,14 +218,14 @@ impl Batch {
     }
 
     /// Removes a key.
-    pub fn delete(&mut self, family: Family, key: impl FnOnce(&mut Vec<u8>)) {
+    pub fn delete(&mut self, family: ColumnFamily, key: impl FnOnce(&mut Vec<u8>)) {
         self.add(family, Kind::Delete, key, |_| {});
     }
 
     /// Removes the keys in `from..to`, which may be empty.
     pub fn delete_range(
         &mut self,
-        family: Family,
+        family: ColumnFamily,
         from: impl FnOnce(&mut Vec<u8>),
         to: impl FnOnce(&mut Vec<u8>),
     ) {
@@ -254,7 +254,7 @@ impl Batch {
     }
 
     /// The writes in their order.
-    pub fn iter(&self) -> impl Iterator<Item = (Family, Edit<'_>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (ColumnFamily, Edit<'_>)> {
         self.writes.iter().map(|write| {
             let key = &self.bytes[write.key.clone()];
             let second = &self.bytes[write.second.clone()];
@@ -269,7 +269,7 @@ impl Batch {
 
     fn add(
         &mut self,
-        family: Family,
+        family: ColumnFamily,
         kind: Kind,
         key: impl FnOnce(&mut Vec<u8>),
         second: impl FnOnce(&mut Vec<u8>),

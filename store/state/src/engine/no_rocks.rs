@@ -4,7 +4,7 @@ use std::path::Path;
 
 /// Never constructed here. The alias lets the same code compile with and without RocksDB.
 pub use super::memory::MemoryEngine as RocksEngine;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::error::StoreError;
 use crate::types::snapshot_meta::SnapshotMeta;
 
@@ -33,7 +33,7 @@ impl RocksEngine {
     }
 
     /// Always returns zeros.
-    pub fn family_size(&self, _: Family) -> (u64, u64) {
+    pub fn family_size(&self, _: ColumnFamily) -> (u64, u64) {
         (0, 0)
     }
 }

@@ -12,26 +12,27 @@ use rocksdb::checkpoint::Checkpoint as RocksCheckpoint;
 use rocksdb::compaction_filter::CompactionFilter;
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{
-    BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily, ColumnFamilyDescriptor,
-    CompactOptions, CompactionDecision, DB, DBCompressionType, ErrorKind, FlushOptions, LogLevel,
-    MemtableFactory, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
+    BlockBasedOptions, BottommostLevelCompaction, Cache, ColumnFamily as ColumnFamilyHandle,
+    ColumnFamilyDescriptor, CompactOptions, CompactionDecision, DB, DBCompressionType, ErrorKind,
+    FlushOptions, LogLevel, MemtableFactory, Options, ReadOptions, ReadTier, WriteBatch,
+    WriteOptions, properties,
 };
 
 use super::checkpoint::Checkpoint;
-use super::{Batch, Edit, StateEngine, Step, Verified, VerifyFrom, Visitor, dirs};
+use super::{Batch, Edit, StateEngine, Step, VerifyPosition, VerifyProgress, Visitor, dirs};
 use crate::schema;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::schema::retention::Retention;
 use crate::types::error::StoreError;
 use crate::types::snapshot_meta::SnapshotMeta;
 
-/// A file is marked for compaction if a window of this many items ...
+/// A file is marked for compaction if a window of this many entries ...
 const DELETIONS_WINDOW: usize = 4096;
 /// ... contains this many deletions.
 const DELETIONS_TRIGGER: usize = 2048;
 
-/// The minimum bytes of column family `tip` to verify per call.
-const MIN_TIP_VERIFY_BYTES: u64 = 16 << 20;
+/// The minimum bytes of the index column family to verify per call.
+const MIN_INDEX_VERIFY_BYTES: u64 = 16 << 20;
 
 /// Memory limits and tuning of the engine.
 #[derive(Clone, Debug)]
@@ -73,9 +74,9 @@ impl RocksEngine {
         check_current_exists(dir)?;
         let block_cache = Cache::new_lru_cache(options.block_cache_bytes);
         let horizon = Arc::new(AtomicI64::new(0));
-        let families = Family::ALL.map(|family| {
+        let families = ColumnFamily::ALL.map(|family| {
             let mut settings = family_options(family, options, &block_cache);
-            if family == Family::Kv {
+            if family == ColumnFamily::Kv {
                 settings.set_compaction_filter_factory(FilterFactory(horizon.clone()));
             }
             ColumnFamilyDescriptor::new(schema::name(family), settings)
@@ -97,7 +98,7 @@ impl RocksEngine {
 
     fn open_read_only_with(dir: &Path, options: &RocksOptions) -> Result<Self, StoreError> {
         let block_cache = Cache::new_lru_cache(options.block_cache_bytes);
-        let families = Family::ALL.map(|family| {
+        let families = ColumnFamily::ALL.map(|family| {
             let settings = family_options(family, options, &block_cache);
             ColumnFamilyDescriptor::new(schema::name(family), settings)
         });
@@ -113,8 +114,8 @@ impl RocksEngine {
         })
     }
 
-    /// Returns the size on disk and the estimated item count of a column family.
-    pub fn family_size(&self, family: Family) -> (u64, u64) {
+    /// Returns the size on disk and the estimated key count of a column family.
+    pub fn family_size(&self, family: ColumnFamily) -> (u64, u64) {
         let value_of = |property| {
             let value = self.db.property_int_value_cf(self.family(family), property);
             value.ok().flatten().unwrap_or(0)
@@ -125,7 +126,7 @@ impl RocksEngine {
         )
     }
 
-    fn family(&self, family: Family) -> &ColumnFamily {
+    fn family(&self, family: ColumnFamily) -> &ColumnFamilyHandle {
         self.db
             .cf_handle(schema::name(family))
             .expect("open() opens every family")
@@ -134,7 +135,7 @@ impl RocksEngine {
     fn scan_with(
         &self,
         mut read: ReadOptions,
-        family: Family,
+        family: ColumnFamily,
         (from, to): (&[u8], Option<&[u8]>),
         visit: &mut Visitor<'_>,
     ) -> Result<(), StoreError> {
@@ -144,23 +145,23 @@ impl RocksEngine {
             }
             read.set_iterate_upper_bound(to);
         }
-        let mut items = self.db.raw_iterator_cf_opt(self.family(family), read);
+        let mut iter = self.db.raw_iterator_cf_opt(self.family(family), read);
         let mut target = Vec::new();
-        items.seek(from);
-        while let Some((key, value)) = items.item() {
+        iter.seek(from);
+        while let Some((key, value)) = iter.item() {
             target.clear();
             match visit(key, value, &mut target) {
-                Step::Next => items.next(),
-                Step::Seek => items.seek(&target),
+                Step::Next => iter.next(),
+                Step::Seek => iter.seek(&target),
                 Step::Stop => return Ok(()),
             }
         }
-        items.status().map_err(|error| engine_error("read", error))
+        iter.status().map_err(|error| engine_error("read", error))
     }
 
     fn sum(&self, property: &properties::PropName) -> u64 {
         let value_of = |family| self.db.property_int_value_cf(self.family(family), property);
-        Family::ALL
+        ColumnFamily::ALL
             .into_iter()
             .filter_map(|family| value_of(family).ok().flatten())
             .sum()
@@ -170,7 +171,7 @@ impl RocksEngine {
 impl StateEngine for RocksEngine {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -184,7 +185,7 @@ impl StateEngine for RocksEngine {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -192,9 +193,9 @@ impl StateEngine for RocksEngine {
         self.scan_with(ReadOptions::default(), family, (from, to), visit)
     }
 
-    fn scan_once(
+    fn scan_uncached(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -208,7 +209,7 @@ impl StateEngine for RocksEngine {
     fn write(&self, batch: &Batch) -> Result<(), StoreError> {
         // Reserve space for each write's tag, column family and lengths.
         let mut writes = WriteBatch::with_capacity_bytes(batch.bytes() + batch.len() * 12 + 12);
-        let families = Family::ALL.map(|family| self.family(family));
+        let families = ColumnFamily::ALL.map(|family| self.family(family));
         for (family, edit) in batch.iter() {
             let family = families[family as usize];
             match edit {
@@ -231,7 +232,7 @@ impl StateEngine for RocksEngine {
     fn flush(&self) -> Result<(), StoreError> {
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        let families = Family::ALL.map(|family| self.family(family));
+        let families = ColumnFamily::ALL.map(|family| self.family(family));
         let families = families.each_ref();
         self.db
             .flush_cfs_opt(&families, &options)
@@ -243,11 +244,11 @@ impl StateEngine for RocksEngine {
         // With RocksDB's WAL disabled, this read tier skips memtables and sees only flushed data.
         read.set_read_tier(ReadTier::Persisted);
         self.db
-            .get_cf_opt(self.family(Family::Meta), key, &read)
+            .get_cf_opt(self.family(ColumnFamily::Meta), key, &read)
             .map_err(|error| engine_error("read", error))
     }
 
-    fn set_horizon(&self, revision: i64) {
+    fn set_gc_horizon(&self, revision: i64) {
         self.horizon.fetch_max(revision, Ordering::Relaxed);
     }
 
@@ -276,7 +277,7 @@ impl StateEngine for RocksEngine {
         options.set_exclusive_manual_compaction(false);
         // Rewrite the last level, too: otherwise versions that are superseded within it would stay.
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        for family in Family::ALL {
+        for family in ColumnFamily::ALL {
             let family = self.family(family);
             self.db
                 .compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &options);
@@ -291,41 +292,39 @@ impl StateEngine for RocksEngine {
         Ok(())
     }
 
-    fn verify(&self, from: &VerifyFrom, budget: u64) -> Result<Verified, StoreError> {
+    fn verify(&self, from: &VerifyPosition, budget: u64) -> Result<VerifyProgress, StoreError> {
         let mut read = ReadOptions::default();
         read.set_verify_checksums(true);
         read.fill_cache(false);
-        let mut items = self.db.raw_iterator_cf_opt(self.family(from.family), read);
-        items.seek(&from.key);
-        // Each iterator over the unsorted memtable of `tip` sorts a copy of it: use few, long iterators.
+        let mut iter = self.db.raw_iterator_cf_opt(self.family(from.family), read);
+        iter.seek(&from.key);
+        // Each iterator over the unsorted memtable of the index sorts a copy of it: use few, long iterators.
         let budget = match from.family {
-            Family::Index => budget.max(MIN_TIP_VERIFY_BYTES),
+            ColumnFamily::Index => budget.max(MIN_INDEX_VERIFY_BYTES),
             _ => budget,
         };
         let mut bytes = 0;
-        while let Some((key, value)) = items.item() {
+        while let Some((key, value)) = iter.item() {
             if bytes >= budget {
-                let next = VerifyFrom {
+                let next = VerifyPosition {
                     family: from.family,
                     key: key.to_vec(),
                 };
-                return Ok(Verified {
+                return Ok(VerifyProgress {
                     bytes,
                     next: Some(next),
                 });
             }
             bytes += (key.len() + value.len()) as u64;
-            items.next();
+            iter.next();
         }
-        items
-            .status()
-            .map_err(|error| engine_error("read", error))?;
-        let next = Family::ALL.get(from.family as usize + 1);
-        let next = next.map(|&family| VerifyFrom {
+        iter.status().map_err(|error| engine_error("read", error))?;
+        let next = ColumnFamily::ALL.get(from.family as usize + 1);
+        let next = next.map(|&family| VerifyPosition {
             family,
             key: Vec::new(),
         });
-        Ok(Verified { bytes, next })
+        Ok(VerifyProgress { bytes, next })
     }
 
     fn size(&self) -> u64 {
@@ -341,7 +340,7 @@ impl StateEngine for RocksEngine {
 
     fn gauges(&self) -> Vec<(&'static str, u64)> {
         let block_cache = self.block_cache.get_usage() as u64;
-        let running = |property| {
+        let db_property = |property| {
             self.db
                 .property_int_value(property)
                 .ok()
@@ -359,12 +358,18 @@ impl StateEngine for RocksEngine {
                 "pending_compaction_bytes",
                 self.sum(properties::ESTIMATE_PENDING_COMPACTION_BYTES),
             ),
-            ("running_flushes", running(properties::NUM_RUNNING_FLUSHES)),
+            (
+                "running_flushes",
+                db_property(properties::NUM_RUNNING_FLUSHES),
+            ),
             (
                 "running_compactions",
-                running(properties::NUM_RUNNING_COMPACTIONS),
+                db_property(properties::NUM_RUNNING_COMPACTIONS),
             ),
-            ("background_errors", running(properties::BACKGROUND_ERRORS)),
+            (
+                "background_errors",
+                db_property(properties::BACKGROUND_ERRORS),
+            ),
         ]
     }
 }
@@ -375,13 +380,13 @@ impl StateEngine for RocksEngine {
 pub(crate) fn read_snapshot_meta(dir: &Path) -> Result<Option<SnapshotMeta>, StoreError> {
     let options = RocksOptions {
         block_cache_bytes: 1 << 20,
-        // Only one value is read: not every table has to be opened for it.
+        // Only one value is read: not every SST file has to be opened for it.
         open_files: Some(16),
         ..RocksOptions::default()
     };
     let engine = RocksEngine::open_read_only_with(dir, &options)?;
     let tables = engine.db.live_files();
-    for table in tables.map_err(|error| engine_error("list its tables", error))? {
+    for table in tables.map_err(|error| engine_error("list its SST files", error))? {
         // RocksDB's file names start with a separator.
         let path = dir.join(table.name.trim_start_matches('/'));
         let found = std::fs::metadata(&path).map(|found| found.len());
@@ -398,7 +403,7 @@ pub(crate) fn read_snapshot_meta(dir: &Path) -> Result<Option<SnapshotMeta>, Sto
 /// Creates a filter for each compaction.
 struct FilterFactory(Arc<AtomicI64>);
 
-/// Drops the versions that were below the horizon when the compaction started.
+/// Drops the versions that were below the GC horizon when the compaction started.
 struct Filter(Retention);
 
 const FILTER_NAME: &CStr = c"holdfast.retention";
@@ -454,7 +459,7 @@ fn database_options(options: &RocksOptions) -> Options {
     database
 }
 
-fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -> Options {
+fn family_options(family: ColumnFamily, options: &RocksOptions, block_cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_format_version(6);
     table.set_block_cache(block_cache);
@@ -462,20 +467,20 @@ fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    if matches!(family, Family::Kv | Family::Index) {
+    if matches!(family, ColumnFamily::Kv | ColumnFamily::Index) {
         table.set_bloom_filter(10.0, false);
         table.set_optimize_filters_for_memory(true);
     }
-    if family == Family::Kv {
+    if family == ColumnFamily::Kv {
         table.set_block_size(16 << 10);
     }
     let mut settings = Options::default();
     settings.set_block_based_table_factory(&table);
-    if family == Family::Index {
+    if family == ColumnFamily::Index {
         // Written with every put but read only at startup: appending saves 1 us per put over a sorted insert.
         settings.set_memtable_factory(MemtableFactory::Vector);
     }
-    if matches!(family, Family::Kv | Family::Index) {
+    if matches!(family, ColumnFamily::Kv | ColumnFamily::Index) {
         // Runs of deletions slow down every scan over them, so such files are compacted early.
         settings.add_compact_on_deletion_collector_factory(
             DELETIONS_WINDOW,
@@ -490,7 +495,7 @@ fn family_options(family: Family, options: &RocksOptions, block_cache: &Cache) -
     compression[..2].fill(DBCompressionType::None);
     settings.set_compression_per_level(&compression);
     // A compaction into the first level rewrites most of it, so fewer and larger ones write less; bloom filters
-    // keep point reads of the waiting files cheap.
+    // keep point reads of the level-0 files cheap.
     settings.set_level_zero_file_num_compaction_trigger(8);
     settings.set_max_bytes_for_level_base(512 << 20);
     settings.set_level_zero_slowdown_writes_trigger(40);
@@ -503,7 +508,7 @@ fn engine_error(operation: &'static str, error: rocksdb::Error) -> StoreError {
         ErrorKind::Corruption => {
             let detail = error.into_string();
             StoreError::Corrupt {
-                file: file_in(&detail),
+                file: parse_file_name(&detail),
                 detail,
             }
         }
@@ -536,7 +541,7 @@ fn open_error(error: rocksdb::Error, dir: &Path) -> StoreError {
     if text.contains("No such file or directory") {
         let detail = error.into_string();
         return StoreError::Corrupt {
-            file: file_in(&detail),
+            file: parse_file_name(&detail),
             detail,
         };
     }
@@ -563,7 +568,7 @@ fn check_current_exists(dir: &Path) -> Result<(), StoreError> {
             return Err(StoreError::Corrupt {
                 file: Some(current.display().to_string()),
                 detail: format!(
-                    "it is missing, though there are tables such as {}",
+                    "it is missing, although there are SST files such as {}",
                     name.display()
                 ),
             });
@@ -573,7 +578,7 @@ fn check_current_exists(dir: &Path) -> Result<(), StoreError> {
 }
 
 /// Extracts the file name from a RocksDB error message.
-fn file_in(message: &str) -> Option<String> {
+fn parse_file_name(message: &str) -> Option<String> {
     let is_file = |word: &&str| {
         word.ends_with(".sst") || word.contains("MANIFEST-") || word.ends_with("CURRENT")
     };

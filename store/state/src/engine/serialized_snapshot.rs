@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::memory::MemoryEngine;
 use super::{Batch, StateEngine};
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::error::StoreError;
 use crate::types::varint;
 
@@ -15,7 +15,7 @@ use crate::types::varint;
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Appends an item.
-pub(crate) fn put_item(out: &mut Vec<u8>, family: Family, key: &[u8], value: &[u8]) {
+pub(crate) fn put_item(out: &mut Vec<u8>, family: ColumnFamily, key: &[u8], value: &[u8]) {
     varint::put(out, family as u64);
     for bytes in [key, value] {
         varint::put(out, bytes.len() as u64);
@@ -46,9 +46,9 @@ pub(crate) fn read(image: &[u8]) -> Result<Arc<MemoryEngine>, StoreError> {
     Ok(Arc::new(engine))
 }
 
-fn take_item<'a>(rest: &mut &'a [u8]) -> Option<(Family, &'a [u8], &'a [u8])> {
+fn take_item<'a>(rest: &mut &'a [u8]) -> Option<(ColumnFamily, &'a [u8], &'a [u8])> {
     let family = usize::try_from(varint::take(rest)?).ok()?;
-    let family = *Family::ALL.get(family)?;
+    let family = *ColumnFamily::ALL.get(family)?;
     let mut bytes = || {
         let len = usize::try_from(varint::take(rest)?).ok()?;
         let (bytes, tail) = rest.split_at_checked(len)?;

@@ -24,9 +24,9 @@ pub(crate) struct DoubleBuffer {
     working: Index,
     /// Edits that `published` has and `working` lacks, between batches; within a batch the other way round.
     edits: Vec<Edit>,
-    /// Bytes that stripping all index entries could free.
+    /// Bytes that evicting all values could free.
     cached_bytes: usize,
-    /// Bytes of index entries that stripping could not free.
+    /// Bytes of index entries that eviction could not free.
     fixed_bytes: usize,
     /// Totals of all edits so far.
     total: EditCounts,
@@ -63,7 +63,7 @@ impl DoubleBuffer {
         self.cached_bytes
     }
 
-    /// Estimates the memory that remains in use when all index entries are stripped.
+    /// Estimates the memory that remains in use when all values are evicted.
     pub(crate) fn index_bytes(&self) -> usize {
         self.working.len() * ENTRY_OVERHEAD + self.fixed_bytes
     }
@@ -100,7 +100,7 @@ impl DoubleBuffer {
         self.cached_bytes -= prev.as_ref().map_or(0, IndexEntry::cached_bytes);
         self.fixed_bytes -= prev.as_ref().map_or(0, IndexEntry::fixed_bytes);
         self.total.count += 1;
-        self.total.bytes += prev.as_ref().map_or(0, |entry| entry.held_bytes() as u64);
+        self.total.bytes += prev.as_ref().map_or(0, |entry| entry.memory_bytes() as u64);
         prev
     }
 
@@ -114,7 +114,7 @@ impl DoubleBuffer {
         self.cached_bytes -= prev.cached_bytes();
         self.fixed_bytes -= prev.fixed_bytes();
         self.total.count += 1;
-        self.total.bytes += prev.held_bytes() as u64;
+        self.total.bytes += prev.memory_bytes() as u64;
         self.edits.push(Edit::Remove(prev.clone()));
         Some(prev)
     }

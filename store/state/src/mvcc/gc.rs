@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::reader::Reader;
 use crate::engine::{Batch, StateEngine, Step, meta};
 use crate::schema;
-use crate::schema::{Family, GcPosition, Op};
+use crate::schema::{ColumnFamily, GcPosition, Op};
 use crate::types::error::StoreError;
 
 /// The maximum number of versions of one key to remove in one batch.
@@ -62,14 +62,14 @@ impl GarbageCollector {
     ///
     /// It never exceeds the durable compacted revision: otherwise a crash would restore incomplete revisions. Nor does
     /// it exceed the oldest revision that a read needs.
-    pub fn raise_horizon(&mut self) -> Result<i64, StoreError> {
+    pub fn advance_horizon(&mut self) -> Result<i64, StoreError> {
         // Read before the pins: a read that is not among them yet will see this compaction, or a later one.
         let published = self.reader.view().compact_revision;
         let durable = self.durable_revision()?;
         let horizon = published.min(durable).min(self.reader.oldest_needed());
         self.horizon = self.horizon.max(horizon);
         // Set even if it is the same: the state machine may have switched to a database that does not know it yet.
-        self.reader.engine().set_horizon(self.horizon);
+        self.reader.engine().set_gc_horizon(self.horizon);
         Ok(self.horizon)
     }
 
@@ -109,14 +109,14 @@ impl GarbageCollector {
         if progress.is_done {
             let (from, to) = (position.cleared, self.horizon);
             self.batch.delete_range(
-                Family::Changelog,
+                ColumnFamily::Changelog,
                 |out| out.extend_from_slice(&schema::log_bound(from)),
                 |out| out.extend_from_slice(&schema::log_bound(to)),
             );
             position.cleared = to;
         }
         self.batch.put(
-            Family::Meta,
+            ColumnFamily::Meta,
             |out| out.extend_from_slice(schema::META_GC_POSITION),
             |out| schema::put_gc_position(out, &position),
         );
@@ -138,9 +138,13 @@ impl GarbageCollector {
 /// Reads where the last step ended. It is not cached, because another state may have been installed since.
 fn position(engine: &dyn StateEngine) -> Result<GcPosition, StoreError> {
     let mut found = Ok(GcPosition::default());
-    engine.get(Family::Meta, schema::META_GC_POSITION, &mut |stored| {
-        found = schema::gc_position(stored);
-    })?;
+    engine.get(
+        ColumnFamily::Meta,
+        schema::META_GC_POSITION,
+        &mut |stored| {
+            found = schema::gc_position(stored);
+        },
+    )?;
     found
 }
 
@@ -170,23 +174,28 @@ fn changes(
     schema::put_log_key(&mut from, revision, sub);
     let to = schema::log_bound(horizon);
     let mut failure = None;
-    engine.scan(Family::Changelog, &from, Some(&to), &mut |key, value, _| {
-        let parsed = schema::log_key(key).and_then(|at| Ok((at, schema::log_value(value)?)));
-        match parsed {
-            Ok((at, _)) if found.changes == max_changes.max(1) => {
-                found.next = Some(at);
-                return Step::Stop;
+    engine.scan(
+        ColumnFamily::Changelog,
+        &from,
+        Some(&to),
+        &mut |key, value, _| {
+            let parsed = schema::log_key(key).and_then(|at| Ok((at, schema::log_value(value)?)));
+            match parsed {
+                Ok((at, _)) if found.changes == max_changes.max(1) => {
+                    found.next = Some(at);
+                    return Step::Stop;
+                }
+                Ok((at, (Op::Delete, key))) => found.deletions.push((at, key.into())),
+                Ok((_, (Op::Put, _))) => {}
+                Err(error) => {
+                    failure = Some(error);
+                    return Step::Stop;
+                }
             }
-            Ok((at, (Op::Delete, key))) => found.deletions.push((at, key.into())),
-            Ok((_, (Op::Put, _))) => {}
-            Err(error) => {
-                failure = Some(error);
-                return Step::Stop;
-            }
-        }
-        found.changes += 1;
-        Step::Next
-    })?;
+            found.changes += 1;
+            Step::Next
+        },
+    )?;
     failure.map_or(Ok(found), Err)
 }
 
@@ -205,7 +214,7 @@ fn remove_hidden(
     let (mut removed, mut is_complete) = (0, true);
     let mut failure = None;
     engine.scan(
-        Family::Kv,
+        ColumnFamily::Kv,
         &from,
         Some(&to),
         &mut |stored_key, stored, _| {
@@ -228,7 +237,7 @@ fn remove_hidden(
                 return Step::Stop;
             }
             removed += 1;
-            batch.delete(Family::Kv, |out| out.extend_from_slice(stored_key));
+            batch.delete(ColumnFamily::Kv, |out| out.extend_from_slice(stored_key));
             Step::Next
         },
     )?;
@@ -237,7 +246,7 @@ fn remove_hidden(
     }
     if let Some(tombstone) = tombstone.filter(|_| is_complete) {
         removed += 1;
-        batch.delete(Family::Kv, |out| out.extend(tombstone));
+        batch.delete(ColumnFamily::Kv, |out| out.extend(tombstone));
     }
     Ok((removed, is_complete))
 }

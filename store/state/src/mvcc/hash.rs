@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use super::reader::View;
 use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::{Family, Op};
+use crate::schema::{ColumnFamily, Op};
 use crate::types::error::StoreError;
 use crate::types::response::RequestError;
 
@@ -117,7 +117,7 @@ pub(crate) fn kv(
     })))
 }
 
-/// Hashes all that is identical on every member: the history, as in [`kv`], and column family `tip`.
+/// Hashes all that is identical on every member: the history, as in [`kv`], and the index column family.
 pub(crate) fn all(
     engine: &dyn StateEngine,
     view: &View,
@@ -127,11 +127,11 @@ pub(crate) fn all(
     let Ok(Some(history)) = kv(engine, view, compacted, 0, should_continue)? else {
         return Ok(None);
     };
-    let mut crc = crc32c::crc32c(schema::name(Family::Kv).as_bytes());
+    let mut crc = crc32c::crc32c(schema::name(ColumnFamily::Kv).as_bytes());
     crc = crc32c::crc32c_append(crc, &history.hash.to_be_bytes());
-    crc = crc32c::crc32c_append(crc, schema::name(Family::Index).as_bytes());
+    crc = crc32c::crc32c_append(crc, schema::name(ColumnFamily::Index).as_bytes());
     let mut is_complete = true;
-    engine.scan_once(Family::Index, &[], None, &mut |key, value, _| {
+    engine.scan_uncached(ColumnFamily::Index, &[], None, &mut |key, value, _| {
         is_complete = should_continue();
         if !is_complete {
             return Step::Stop;
@@ -191,7 +191,7 @@ fn fill_window(
     filter.key.clear();
     (filter.has_newer, filter.is_key_done) = (false, false);
     let (mut failure, mut is_complete) = (None, true);
-    engine.scan_once(Family::Kv, &[], None, &mut |key, value, _| {
+    engine.scan_uncached(ColumnFamily::Kv, &[], None, &mut |key, value, _| {
         is_complete = should_continue();
         if !is_complete {
             return Step::Stop;
@@ -354,7 +354,6 @@ mod tests {
 
     #[test]
     fn combined_checksums_have_the_crc_of_the_whole() {
-        eprintln!("seed 31");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..200 {
             let mut whole = PREFIX.to_vec();
@@ -410,7 +409,7 @@ mod tests {
                 Op::Delete => Record::tombstone(&mut Vec::new(), &key, revision),
             };
             batch.put(
-                Family::Kv,
+                ColumnFamily::Kv,
                 |out| schema::put_kv_key(out, &key, revision),
                 |out| schema::put_kv_value(out, op, sub, &record),
             );
@@ -426,7 +425,6 @@ mod tests {
 
     #[test]
     fn the_hash_is_the_same_with_little_memory() {
-        eprintln!("seed 32");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         let mut passes = 0;
         for round in 0..60 {
@@ -458,7 +456,6 @@ mod tests {
 
     #[test]
     fn a_window_never_holds_more_than_its_capacity() {
-        eprintln!("seed 33");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         let mut revs: Vec<Revision> = (0..1000)
             .map(|rev| (rev / 3, u32::try_from(rev % 3).unwrap()))

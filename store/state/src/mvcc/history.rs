@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::{Family, Op};
+use crate::schema::{ColumnFamily, Op};
 use crate::types::error::StoreError;
 use crate::types::record::{Record, VersionMeta};
 use crate::types::response::RequestError;
@@ -148,31 +148,36 @@ fn matching_changes(
     let mut failure = None;
     let from = schema::log_bound(first);
     let to = schema::log_bound(last + 1);
-    engine.scan(Family::Changelog, &from, Some(&to), &mut |key, value, _| {
-        let parsed = schema::log_key(key).and_then(|key| Ok((key, schema::log_value(value)?)));
-        let ((revision, sub), (op, key)) = match parsed {
-            Ok(parsed) => parsed,
-            Err(error) => {
-                failure = Some(error);
-                return Step::Stop;
+    engine.scan(
+        ColumnFamily::Changelog,
+        &from,
+        Some(&to),
+        &mut |key, value, _| {
+            let parsed = schema::log_key(key).and_then(|key| Ok((key, schema::log_value(value)?)));
+            let ((revision, sub), (op, key)) = match parsed {
+                Ok(parsed) => parsed,
+                Err(error) => {
+                    failure = Some(error);
+                    return Step::Stop;
+                }
+            };
+            if revision != reading {
+                if sets >= limit || seen >= limit.saturating_mul(MAX_SCANNED_PER_SET) {
+                    up_to = reading;
+                    return Step::Stop;
+                }
+                reading = revision;
+                seen += 1;
             }
-        };
-        if revision != reading {
-            if sets >= limit || seen >= limit.saturating_mul(MAX_SCANNED_PER_SET) {
-                up_to = reading;
-                return Step::Stop;
+            if filter(key) {
+                if found.last().is_none_or(|&(last, ..)| last != revision) {
+                    sets += 1;
+                }
+                found.push((revision, sub, op, key.into()));
             }
-            reading = revision;
-            seen += 1;
-        }
-        if filter(key) {
-            if found.last().is_none_or(|&(last, ..)| last != revision) {
-                sets += 1;
-            }
-            found.push((revision, sub, op, key.into()));
-        }
-        Step::Next
-    })?;
+            Step::Next
+        },
+    )?;
     match failure {
         Some(failure) => Err(failure),
         None => Ok((found, up_to)),
@@ -195,7 +200,7 @@ fn change(
     schema::put_kv_after(&mut to, key);
     let (mut record, mut previous) = (None, None);
     let mut failure = None;
-    engine.scan(Family::Kv, &from, Some(&to), &mut |key, value, _| {
+    engine.scan(ColumnFamily::Kv, &from, Some(&to), &mut |key, value, _| {
         let step = (|| {
             let found = schema::split_kv_key(key)?;
             let (found_op, found_sub, version) = schema::kv_value(value)?;
@@ -258,7 +263,7 @@ pub(crate) fn versions(
     schema::put_kv_key(&mut from, key, up_to);
     schema::put_kv_after(&mut to, key);
     let mut failure = None;
-    engine.scan(Family::Kv, &from, Some(&to), &mut |key, value, _| {
+    engine.scan(ColumnFamily::Kv, &from, Some(&to), &mut |key, value, _| {
         let step = (|| {
             let found = schema::split_kv_key(key)?;
             if found.superseded.is_some() {
@@ -270,12 +275,12 @@ pub(crate) fn versions(
             if is_delete && found.mod_revision < compacted {
                 return Ok(Step::Stop);
             }
-            let stamp = schema::kv_stamp(value)?;
+            let write_info = schema::kv_write_info(value)?;
             let should_continue = visit(Version {
                 record,
                 is_delete,
-                time_ms: stamp.time_ms,
-                author: stamp.author.to_owned(),
+                time_ms: write_info.time_ms,
+                author: write_info.author.to_owned(),
             });
             Ok(if should_continue && found.mod_revision > compacted {
                 Step::Next
@@ -304,7 +309,7 @@ pub(crate) fn version_at(
     schema::put_kv_key(&mut from, key, revision);
     schema::put_kv_after(&mut to, key);
     let mut found = Ok(None);
-    engine.scan(Family::Kv, &from, Some(&to), &mut |_, value, _| {
+    engine.scan(ColumnFamily::Kv, &from, Some(&to), &mut |_, value, _| {
         found = schema::kv_value(value).map(|(op, _, record)| (op == Op::Put).then_some(record));
         Step::Stop
     })?;

@@ -8,7 +8,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use super::writer::Writer;
 use crate::lease::LeaseChange;
 use crate::schema;
-use crate::schema::Family;
+use crate::schema::ColumnFamily;
 use crate::types::feature_level;
 use crate::types::lease_ttl::LeaseTtl;
 use crate::types::response::RequestError;
@@ -67,7 +67,7 @@ impl Writer<'_> {
             self.delete(key);
         }
         self.batch
-            .delete(Family::Meta, |out| schema::put_lease_key(out, id));
+            .delete(ColumnFamily::Meta, |out| schema::put_lease_key(out, id));
         self.lease_changes.push(LeaseChange::Revoked { id });
         Ok(LeaseRevokeResponse {
             header: self.header(),
@@ -88,7 +88,7 @@ impl Writer<'_> {
 
     fn put_lease(&mut self, id: i64, lease_ttl: LeaseTtl) {
         self.batch.put(
-            Family::Meta,
+            ColumnFamily::Meta,
             |out| schema::put_lease_key(out, id),
             |out| schema::put_lease(out, id, lease_ttl),
         );

@@ -3,6 +3,7 @@
 pub(crate) mod compact;
 pub(crate) mod delete;
 pub(crate) mod double_buffer;
+pub mod engine_handle;
 pub mod gc;
 pub mod hash;
 pub mod history;
@@ -18,7 +19,6 @@ pub mod reader;
 pub mod response_budget;
 pub(crate) mod scan_estimate;
 pub(crate) mod sort_by_value;
-pub mod swap_engine;
 pub mod two_phase_range;
 pub(crate) mod txn;
 pub(crate) mod work_budget;

@@ -1,6 +1,6 @@
 //! Tracks the revisions that running reads need, so that GC does not remove them.
 //!
-//! A view needs its own revision while it is held, because stripped values are read from the engine. A read at an older
+//! A view needs its own revision while it is held, because evicted values are read from the engine. A read at an older
 //! revision holds a [`Pin`] for it. Holding a view costs nothing beyond the `Arc`.
 
 use std::collections::{BTreeMap, VecDeque};

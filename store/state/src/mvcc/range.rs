@@ -13,12 +13,12 @@ use super::sort_by_value::TopK;
 use super::work_budget::WorkBudget;
 use crate::engine::{StateEngine, Step};
 use crate::schema;
-use crate::schema::{Family, Op};
+use crate::schema::{ColumnFamily, Op};
 use crate::types::error::StoreError;
 use crate::types::record::{IndexEntry, Record};
 use crate::types::response::RequestError;
 
-/// The number of point reads of stripped values after which a range or compare switches to a scan.
+/// The number of point reads of evicted values after which a range or compare switches to a scan.
 pub(super) const MAX_POINT_READS: usize = 16;
 /// Bytes of values that a range at an older revision buffers; further values are read again later.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
@@ -88,7 +88,7 @@ pub(crate) struct Source<'a> {
     pub(crate) budget: Option<&'a ResponseBudget>,
     /// The limit on the work done, if any.
     pub(crate) work_budget: Option<&'a WorkBudget<'a>>,
-    /// If set, collects the index entries of the response, and stripped values are not read.
+    /// If set, collects the index entries of the response, and evicted values are not read.
     pub(crate) entries: Option<&'a RefCell<Vec<IndexEntry>>>,
     /// Views that show older revisions.
     pub(crate) retained: Option<&'a RetainedViews>,
@@ -392,7 +392,7 @@ fn range_in_engine(
     let wanted = if is_counting { 0 } else { options.collected() };
     // In a transaction only emitted records count against the response budget, as in `range_in_index`: which of the two
     // evaluates a range depends on batch boundaries, and must not change the response. So memory is bounded by
-    // stripping values.
+    // evicting values.
     let strips_values =
         source.entries.is_some() || (options.keys_only && options.target != SortTarget::Value);
     let mut kept = 0;
@@ -410,7 +410,7 @@ fn range_in_engine(
                 kept += record.encoded().len();
                 let entry = IndexEntry::from(record);
                 entries.push(if strips_values || kept > MAX_BUFFERED_BYTES {
-                    entry.strip(&mut scratch)
+                    entry.evict_value(&mut scratch)
                 } else {
                     entry
                 });
@@ -637,8 +637,8 @@ impl<'a> Emitter<'a> {
         let (_, _, encoded) = schema::kv_parts(stored)?;
         if self.source.entries.is_some() || self.keys_only {
             let entry = IndexEntry::from(Record::from_encoded(encoded)?);
-            let stripped = entry.strip(&mut self.scratch);
-            return self.emit(&stripped, visit);
+            let evicted = entry.evict_value(&mut self.scratch);
+            return self.emit(&evicted, visit);
         }
         if self.admits(encoded.len() as u64) {
             visit(&Record::from_encoded(encoded)?);
@@ -647,7 +647,7 @@ impl<'a> Emitter<'a> {
     }
 }
 
-/// Returns the full record of an index entry, reading it from the engine if it is stripped.
+/// Returns the full record of an index entry, reading it from the engine if its value is evicted.
 pub(crate) fn load_record(
     engine: &dyn StateEngine,
     entry: &IndexEntry,
@@ -658,7 +658,7 @@ pub(crate) fn load_record(
     let mut stored_key = Vec::with_capacity(entry.key().len() + 16);
     schema::put_kv_key(&mut stored_key, entry.key(), entry.mod_revision());
     let mut found = None;
-    engine.get(Family::Kv, &stored_key, &mut |stored| {
+    engine.get(ColumnFamily::Kv, &stored_key, &mut |stored| {
         found = Some(schema::kv_value(stored))
     })?;
     match found.transpose()? {
@@ -693,7 +693,7 @@ pub(super) fn versions_within(
     let mut steps = 0;
     let mut failure = None;
     engine.scan(
-        Family::Kv,
+        ColumnFamily::Kv,
         &from,
         to.as_deref(),
         &mut |stored_key, stored, target| {

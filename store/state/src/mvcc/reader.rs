@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use holdfast_proto::etcd::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 use parking_lot::Mutex;
 
+use super::engine_handle::EngineHandle;
 use super::hash::KvHash;
 use super::history::{History, Version};
 use super::index::Index;
@@ -20,7 +21,6 @@ use super::pins::{Pin, Pins};
 use super::range::{RangeResult, RangeTotals, Source};
 use super::read_txn::read_txn;
 use super::response_budget::ResponseBudget;
-use super::swap_engine::SwapEngine;
 use super::two_phase_range::SelectedKeys;
 use super::work_budget::WorkBudget;
 use super::{hash, history, range, read_txn, scan_estimate};
@@ -185,7 +185,7 @@ impl Reader {
     /// any. Reads at the revision of `pin`, even if that has since been compacted. The cost is proportional to the
     /// result.
     ///
-    /// Returns `None` if it would exceed `work`, as in [`Reader::range_within`].
+    /// Returns `None` if it would exceed `work`, as in [`Reader::range_with_budget`].
     pub fn page(
         &self,
         view: &View,
@@ -221,7 +221,7 @@ impl Reader {
     ///
     /// Returns `None` if `work` is exceeded or `should_continue` returns false. Use a small budget on latency-sensitive
     /// threads.
-    pub fn range_within(
+    pub fn range_with_budget(
         &self,
         view: &View,
         request: &RangeRequest,
@@ -294,8 +294,8 @@ impl Reader {
         selected.read(page)
     }
 
-    /// Like [`Reader::txn`], with the work budget and cancellation of [`Reader::range_within`].
-    pub fn txn_within(
+    /// Like [`Reader::txn`], with the work budget and cancellation of [`Reader::range_with_budget`].
+    pub fn txn_with_budget(
         &self,
         view: &View,
         request: &TxnRequest,
@@ -303,7 +303,7 @@ impl Reader {
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Result<Option<TxnResponse>, RequestError>, StoreError> {
         let work_budget = WorkBudget::new(work, should_continue);
-        let response = self.txn_with_budget(view, request, Some(&work_budget))?;
+        let response = self.evaluate_txn(view, request, Some(&work_budget))?;
         Ok(if work_budget.is_exceeded() {
             Ok(None)
         } else {
@@ -323,10 +323,10 @@ impl Reader {
         view: &View,
         request: &TxnRequest,
     ) -> Result<Result<TxnResponse, RequestError>, StoreError> {
-        self.txn_with_budget(view, request, None)
+        self.evaluate_txn(view, request, None)
     }
 
-    fn txn_with_budget(
+    fn evaluate_txn(
         &self,
         view: &View,
         request: &TxnRequest,
@@ -489,13 +489,13 @@ impl Reader {
         hash::all(&*view.engine, view, view.compact_revision, should_continue)
     }
 
-    /// The engine of the latest view. Do not keep it: see [`Reader::swap_engine`].
+    /// The engine of the latest view. Do not keep it: see [`Reader::engine_handle`].
     pub fn engine(&self) -> Arc<dyn StateEngine> {
         self.view.load().engine.clone()
     }
 
     /// An engine that is always that of the latest view.
-    pub fn swap_engine(&self) -> SwapEngine {
-        SwapEngine::new(self.view.clone())
+    pub fn engine_handle(&self) -> EngineHandle {
+        EngineHandle::new(self.view.clone())
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct TopK {
 
 /// A record in a sort by value. The greater one of two comes later.
 struct Ranked {
-    /// The index entry as the range found it, possibly stripped.
+    /// The index entry as the range found it, possibly without its value.
     entry: IndexEntry,
     record: Record,
     descends: bool,

@@ -33,7 +33,7 @@ pub struct SelectedKeys {
     /// Live keys in the range, and whether the limit left any out.
     pub totals: RangeTotals,
     /// Bytes of memory that this takes in addition to the index.
-    pub held_bytes: usize,
+    pub memory_bytes: usize,
     revision: i64,
     is_in_key_order: bool,
     keys_only: bool,
@@ -57,9 +57,9 @@ impl SelectedKeys {
         };
         entries.shrink_to_fit();
         let own = entries.iter().filter(|entry| !entry.is_shared());
-        let own: usize = own.map(|entry| entry.held_bytes() + ARC_OVERHEAD).sum();
+        let own: usize = own.map(|entry| entry.memory_bytes() + ARC_OVERHEAD).sum();
         Self {
-            held_bytes: entries.len() * size_of::<IndexEntry>() + own,
+            memory_bytes: entries.len() * size_of::<IndexEntry>() + own,
             entries,
             totals,
             revision,

@@ -240,7 +240,7 @@ fn holds(source: &Source<'_>, compare: &Compare) -> Result<bool, StoreError> {
     Ok(true)
 }
 
-/// Like [`holds`], for many stripped values: reads them in one scan.
+/// Like [`holds`], for many evicted values: reads them in one scan.
 fn values_hold(
     source: &Source<'_>,
     compare: &Compare,

@@ -18,7 +18,7 @@ use crate::cluster::members::Members;
 use crate::engine::{Batch, StateEngine};
 use crate::lease::{LeaseChange, Leases};
 use crate::schema;
-use crate::schema::{AuthItem, Family, Op, Stamp};
+use crate::schema::{AuthItem, ColumnFamily, Op, WriteInfo};
 use crate::types::auth_error::AuthError;
 use crate::types::record::{Fields, IndexEntry, Record, VersionMeta};
 use crate::types::response::{CommandResponse, RequestError};
@@ -132,7 +132,7 @@ impl Writer<'_> {
                 value_len,
             };
             batch.put(
-                Family::Index,
+                ColumnFamily::Index,
                 |out| out.extend_from_slice(key),
                 |out| schema::put_index_entry(out, &meta),
             );
@@ -144,11 +144,11 @@ impl Writer<'_> {
         if let Some((record, meta)) = written {
             self.leases
                 .move_key(key, meta.map_or(0, |meta| meta.lease), record.lease());
-            let stamp = Stamp {
+            let write_info = WriteInfo {
                 time_ms: self.time_ms,
                 author: &self.author,
             };
-            put_version(batch, Op::Put, stamp, sub(changes.len()), &record);
+            put_version(batch, Op::Put, write_info, sub(changes.len()), &record);
             let previous = meta.map(|meta| {
                 Previous::new(&meta, prev.as_ref().and_then(IndexEntry::record).cloned())
             });
@@ -164,10 +164,10 @@ impl Writer<'_> {
     /// Applies an alarm request.
     pub(crate) fn alarm(&mut self, request: &AlarmRequest) -> AlarmResponse {
         let mut changed = Alarms::clone(self.alarms);
-        let (alarms, has_changed) = changed.change(request);
+        let (alarms, has_changed) = changed.apply(request);
         if has_changed {
             self.batch.put(
-                Family::Meta,
+                ColumnFamily::Meta,
                 |out| out.extend_from_slice(schema::META_ALARMS),
                 |out| schema::put_alarms(out, &changed),
             );
@@ -185,9 +185,9 @@ impl Writer<'_> {
         change: &MemberChange,
     ) -> Result<CommandResponse, RequestError> {
         let mut changed = Members::clone(self.members);
-        if changed.change(change)? {
+        if changed.apply(change)? {
             self.batch.put(
-                Family::Meta,
+                ColumnFamily::Meta,
                 |out| out.extend_from_slice(schema::META_MEMBERS),
                 |out| schema::put_members(out, &changed),
             );
@@ -198,7 +198,7 @@ impl Writer<'_> {
 
     fn put_auth_item(&mut self, item: &AuthItem) {
         self.batch.put(
-            Family::Meta,
+            ColumnFamily::Meta,
             |out| schema::put_auth_key(out, item),
             |out| out.extend_from_slice(&item.value()),
         );
@@ -210,13 +210,13 @@ impl Writer<'_> {
         change: &AuthChange,
     ) -> Result<CommandResponse, RequestError> {
         let mut changed = Auth::clone(self.auth);
-        let edits = changed.change(change)?;
+        let edits = changed.apply(change)?;
         for edit in &edits {
             match edit {
                 Edit::Put(item) => self.put_auth_item(item),
                 Edit::Remove(item) => self
                     .batch
-                    .delete(Family::Meta, |out| schema::put_auth_key(out, item)),
+                    .delete(ColumnFamily::Meta, |out| schema::put_auth_key(out, item)),
             }
         }
         if !edits.is_empty() {
@@ -269,14 +269,14 @@ impl Writer<'_> {
         }
         let record = Record::tombstone(self.scratch, key, self.revision + 1);
         self.batch
-            .delete(Family::Index, |out| out.extend_from_slice(key));
+            .delete(ColumnFamily::Index, |out| out.extend_from_slice(key));
         self.leases.move_key(key, prev.meta().lease, 0);
         let sub = sub(self.changes.len());
-        let stamp = Stamp {
+        let write_info = WriteInfo {
             time_ms: self.time_ms,
             author: &self.author,
         };
-        put_version(self.batch, Op::Delete, stamp, sub, &record);
+        put_version(self.batch, Op::Delete, write_info, sub, &record);
         let previous = Some(Previous::new(&prev.meta(), prev.record().cloned()));
         self.changes.push(Change {
             record,
@@ -313,7 +313,7 @@ impl Writer<'_> {
         if !self.may_have_superseded() {
             return;
         }
-        let stamp = Stamp {
+        let write_info = WriteInfo {
             time_ms: self.time_ms,
             author: &self.author,
         };
@@ -329,7 +329,7 @@ impl Writer<'_> {
         for write in writes {
             let before = changes[write[0]].previous.clone();
             for pair in write.windows(2) {
-                put_superseded(batch, stamp, pair[0], &changes[pair[0]]);
+                put_superseded(batch, write_info, pair[0], &changes[pair[0]]);
                 let change = &mut changes[pair[1]];
                 change.previous = before.clone().filter(|_| !creates(change));
             }
@@ -369,7 +369,7 @@ fn sub(pos: usize) -> u32 {
     u32::try_from(pos).expect("a request of bounded size does not make 2^32 changes")
 }
 
-fn put_superseded(batch: &mut Batch, stamp: Stamp<'_>, pos: usize, change: &Change) {
+fn put_superseded(batch: &mut Batch, write_info: WriteInfo<'_>, pos: usize, change: &Change) {
     let (record, sub) = (&change.record, sub(pos));
     let op = if change.is_delete {
         Op::Delete
@@ -378,21 +378,21 @@ fn put_superseded(batch: &mut Batch, stamp: Stamp<'_>, pos: usize, change: &Chan
     };
     let (key, revision) = (record.key(), record.mod_revision());
     batch.put(
-        Family::Kv,
+        ColumnFamily::Kv,
         |out| schema::put_superseded_kv_key(out, key, revision, sub),
-        |out| schema::put_stamped_kv_value(out, op, stamp, sub, record),
+        |out| schema::put_kv_value_with_info(out, op, write_info, sub, record),
     );
 }
 
-fn put_version(batch: &mut Batch, op: Op, stamp: Stamp<'_>, sub: u32, record: &Record) {
+fn put_version(batch: &mut Batch, op: Op, write_info: WriteInfo<'_>, sub: u32, record: &Record) {
     let (key, revision) = (record.key(), record.mod_revision());
     batch.put(
-        Family::Kv,
+        ColumnFamily::Kv,
         |out| schema::put_kv_key(out, key, revision),
-        |out| schema::put_stamped_kv_value(out, op, stamp, sub, record),
+        |out| schema::put_kv_value_with_info(out, op, write_info, sub, record),
     );
     batch.put(
-        Family::Changelog,
+        ColumnFamily::Changelog,
         |out| schema::put_log_key(out, revision, sub),
         |out| schema::put_log_value(out, op, key),
     );

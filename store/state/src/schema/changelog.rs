@@ -49,7 +49,6 @@ mod tests {
 
     #[test]
     fn log_items_round_trip_in_the_order_of_revision_and_sub_revision() {
-        eprintln!("seed 25");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         let mut items = BTreeSet::new();
         for _ in 0..500 {

@@ -1,4 +1,4 @@
-//! Column family `tip`: live keys, without their values.
+//! The index column family (`tip` on disk): live keys, without their values.
 
 use crate::types::error::StoreError;
 use crate::types::record::{IndexEntry, VersionMeta};
@@ -33,10 +33,10 @@ pub(crate) fn decode_index_entry(
     match meta {
         // Lengths are summed without overflow checks, so they must stay far below the integer limit.
         Some(meta) if rest.is_empty() && meta.value_len <= u64::from(u32::MAX) => {
-            Ok(IndexEntry::stripped(scratch, key, &meta))
+            Ok(IndexEntry::from_meta(scratch, key, &meta))
         }
         _ => Err(StoreError::corrupt(
-            "an item of column family tip is not five numbers of a version",
+            "an entry in column family tip has malformed version metadata",
         )),
     }
 }
@@ -52,7 +52,6 @@ mod tests {
 
     #[test]
     fn index_entries_round_trip() {
-        eprintln!("seed 24");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..1000 {
             let meta = VersionMeta {

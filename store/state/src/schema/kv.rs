@@ -78,9 +78,10 @@ fn split_plain(stored: &[u8]) -> Option<(&[u8], i64)> {
         .then_some((escaped, mod_revision))
 }
 
-/// Undoes the escape of [`KvKey::escaped`].
+/// Unescapes [`KvKey::escaped`].
 pub fn unescape(escaped: &[u8]) -> Result<Vec<u8>, StoreError> {
-    let corrupt = || StoreError::corrupt("a key in column family kv is escaped wrongly");
+    let corrupt =
+        || StoreError::corrupt("a key in column family kv has an invalid escape sequence");
     let mut rest = escaped.strip_suffix(&[0, 0]).ok_or_else(corrupt)?;
     let mut key = Vec::with_capacity(rest.len());
     while let Some(zero) = rest.iter().position(|&byte| byte == 0) {
@@ -100,36 +101,36 @@ const HAS_AUTHOR: u8 = 4;
 
 /// The time and author of a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp<'a> {
+pub struct WriteInfo<'a> {
     /// In Unix milliseconds; 0 if unknown.
     pub time_ms: u64,
     /// The name of the user; empty if it is not known.
     pub author: &'a str,
 }
 
-/// Appends the `kv` value of a version without a stamp.
+/// Appends the `kv` value of a version without a time or author.
 pub fn put_kv_value(out: &mut Vec<u8>, op: Op, sub: u32, record: &Record) {
-    put_stamped_kv_value(out, op, Stamp::default(), sub, record);
+    put_kv_value_with_info(out, op, WriteInfo::default(), sub, record);
 }
 
 /// Appends the `kv` value of a version.
-pub fn put_stamped_kv_value(
+pub fn put_kv_value_with_info(
     out: &mut Vec<u8>,
     op: Op,
-    stamp: Stamp<'_>,
+    write_info: WriteInfo<'_>,
     sub: u32,
     record: &Record,
 ) {
     let first = out.len();
     out.push(op as u8);
-    if stamp.time_ms != 0 {
+    if write_info.time_ms != 0 {
         out[first] |= HAS_TIME;
-        varint::put(out, stamp.time_ms);
+        varint::put(out, write_info.time_ms);
     }
-    if !stamp.author.is_empty() {
+    if !write_info.author.is_empty() {
         out[first] |= HAS_AUTHOR;
-        varint::put(out, stamp.author.len() as u64);
-        out.extend_from_slice(stamp.author.as_bytes());
+        varint::put(out, write_info.author.len() as u64);
+        out.extend_from_slice(write_info.author.as_bytes());
     }
     varint::put(out, u64::from(sub));
     out.extend_from_slice(record.encoded());
@@ -144,7 +145,7 @@ pub fn kv_op(stored: &[u8]) -> Result<Op, StoreError> {
 }
 
 /// Takes the first byte of a `kv` value, and the time and the author after it.
-fn take_stamp<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
+fn take_write_info<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     let op = *rest.split_off_first()?;
     let mut number = |flag: u8| {
         if op & flag == 0 {
@@ -157,18 +158,16 @@ fn take_stamp<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
     Some((time_ms, rest.split_off(..usize::try_from(length).ok()?)?))
 }
 
-/// Reads the stamp of a `kv` value.
-pub fn kv_stamp(stored: &[u8]) -> Result<Stamp<'_>, StoreError> {
-    let stamp = take_stamp(&mut &*stored).and_then(|(time_ms, author)| {
-        Some(Stamp {
+/// Reads the time and author of a `kv` value.
+pub fn kv_write_info(stored: &[u8]) -> Result<WriteInfo<'_>, StoreError> {
+    let write_info = take_write_info(&mut &*stored).and_then(|(time_ms, author)| {
+        Some(WriteInfo {
             time_ms,
             author: std::str::from_utf8(author).ok()?,
         })
     });
-    stamp.ok_or_else(|| {
-        StoreError::corrupt(
-            "a version in column family kv has no time or no author where one should be",
-        )
+    write_info.ok_or_else(|| {
+        StoreError::corrupt("a version in column family kv has a malformed time or author")
     })
 }
 
@@ -182,7 +181,7 @@ pub fn kv_value(stored: &[u8]) -> Result<(Op, u32, Record), StoreError> {
 pub fn kv_parts(stored: &[u8]) -> Result<(Op, u32, &[u8]), StoreError> {
     let op = kv_op(stored)?;
     let mut rest = stored;
-    let sub = take_stamp(&mut rest).and_then(|_| varint::take(&mut rest));
+    let sub = take_write_info(&mut rest).and_then(|_| varint::take(&mut rest));
     let sub = sub.and_then(|sub| u32::try_from(sub).ok());
     let sub = sub
         .ok_or_else(|| StoreError::corrupt("a version in column family kv has no sub-revision"))?;
@@ -236,7 +235,6 @@ mod tests {
 
     #[test]
     fn kv_keys_round_trip() {
-        eprintln!("seed 21");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..5000 {
             let (key, revision) = (random_key(&mut random), random_kv_revision(&mut random));
@@ -255,7 +253,6 @@ mod tests {
 
     #[test]
     fn kv_keys_are_sorted_by_key_then_newest_first_then_superseded_last() {
-        eprintln!("seed 22");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..5000 {
             let (left, right) = (random_key(&mut random), random_key(&mut random));
@@ -264,7 +261,7 @@ mod tests {
                 random_superseded(&mut random),
                 random_superseded(&mut random),
             );
-            // `None`, the plain key, is the least.
+            // `None`, the plain key, sorts first.
             let expected = left
                 .cmp(&right)
                 .then(newer.cmp(&older))
@@ -279,7 +276,6 @@ mod tests {
 
     #[test]
     fn kv_bounds_enclose_exactly_the_versions_of_their_key() {
-        eprintln!("seed 23");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..5000 {
             let (key, other) = (random_key(&mut random), random_key(&mut random));
@@ -311,21 +307,21 @@ mod tests {
             put_kv_value(&mut stored, op, sub, &record);
             assert_eq!(kv_op(&stored).unwrap(), op);
             assert_eq!(kv_value(&stored).unwrap(), (op, sub, record.clone()));
-            assert_eq!(kv_stamp(&stored).unwrap(), Stamp::default());
-            let stamp = Stamp {
+            assert_eq!(kv_write_info(&stored).unwrap(), WriteInfo::default());
+            let write_info = WriteInfo {
                 time_ms: 1_766_300_000_000,
                 author: "alice",
             };
-            let mut timed = Vec::new();
-            put_stamped_kv_value(&mut timed, op, stamp, sub, &record);
-            assert_eq!(kv_value(&timed).unwrap(), (op, sub, record));
-            assert_eq!(kv_stamp(&timed).unwrap(), stamp);
+            let mut with_info = Vec::new();
+            put_kv_value_with_info(&mut with_info, op, write_info, sub, &record);
+            assert_eq!(kv_value(&with_info).unwrap(), (op, sub, record));
+            assert_eq!(kv_write_info(&with_info).unwrap(), write_info);
         }
         assert!(kv_value(&[]).is_err() && kv_value(&[4, 0, 0x0a]).is_err());
         assert!(
             kv_value(&[2, 0x80]).is_err()
-                && kv_stamp(&[2, 0x80]).is_err()
-                && kv_stamp(&[4, 2, b'a']).is_err()
+                && kv_write_info(&[2, 0x80]).is_err()
+                && kv_write_info(&[4, 2, b'a']).is_err()
         );
     }
 }

@@ -12,7 +12,7 @@
 //!   0x00) keeps keys in byte order although revisions follow them.
 //! - A transaction may write a key more than once in one revision. The last of these versions has the plain `kv` key;
 //!   the superseded ones directly follow it. They are visible only in the history, never to a range.
-//! - `tip` holds the metadata of the latest version of each live key; the index is rebuilt from it.
+//! - `tip` ([`ColumnFamily::Index`]) persists the index: the metadata of the latest version of each live key.
 //! - `log` lists the changes of each revision in order.
 //! - The sub-revision is stored with each version because hashes and exports need it.
 //!
@@ -36,9 +36,9 @@ pub use changelog::{log_bound, log_key, log_value, put_log_key, put_log_value};
 pub(crate) use index_entry::{decode_index_entry, put_index_entry};
 pub(crate) use kv::encoded_key_field;
 pub use kv::{
-    KvKey, Stamp, kv_op, kv_parts, kv_stamp, kv_value, put_kv_after, put_kv_bound, put_kv_key,
-    put_kv_prefix, put_kv_value, put_stamped_kv_value, put_superseded_kv_key, split_kv_key,
-    unescape,
+    KvKey, WriteInfo, kv_op, kv_parts, kv_value, kv_write_info, put_kv_after, put_kv_bound,
+    put_kv_key, put_kv_prefix, put_kv_value, put_kv_value_with_info, put_superseded_kv_key,
+    split_kv_key, unescape,
 };
 pub(crate) use meta::{
     GcPosition, gc_position, installed, put_alarms, put_gc_position, put_log_id, put_members,
@@ -51,7 +51,7 @@ pub use meta::{
 
 /// The column families. The module documentation describes their contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Family {
+pub enum ColumnFamily {
     /// All versions of all keys.
     Kv,
     /// The metadata of the latest version of each live key: the persistent form of the index.
@@ -62,18 +62,19 @@ pub enum Family {
     Meta,
 }
 
-impl Family {
+impl ColumnFamily {
     /// All column families, in discriminant order.
     pub const ALL: [Self; 4] = [Self::Kv, Self::Index, Self::Changelog, Self::Meta];
 }
 
 /// Returns the name of a column family in the engine.
-pub const fn name(family: Family) -> &'static str {
+pub const fn name(family: ColumnFamily) -> &'static str {
     match family {
-        Family::Kv => "kv",
-        Family::Index => "tip",
-        Family::Changelog => "log",
-        Family::Meta => "meta",
+        ColumnFamily::Kv => "kv",
+        // The name is part of the disk format.
+        ColumnFamily::Index => "tip",
+        ColumnFamily::Changelog => "log",
+        ColumnFamily::Meta => "meta",
     }
 }
 

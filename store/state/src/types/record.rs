@@ -21,8 +21,8 @@ const STRIPPED_KEY: u8 = 0x00;
 /// Instead of [`VALUE`]: the length of the value that was left out.
 const STRIPPED_VALUE: u8 = 0x28;
 
-/// Values below this length are never stripped.
-const MIN_STRIP_BYTES: usize = 64;
+/// Values below this length are never evicted.
+const MIN_EVICTABLE_BYTES: usize = 64;
 
 /// An encoded `mvccpb.KeyValue` in its own allocation.
 ///
@@ -33,7 +33,7 @@ const MIN_STRIP_BYTES: usize = 64;
 #[derive(Clone, PartialEq, Eq)]
 pub struct Record(Arc<[u8]>);
 
-/// A live key in the index: its full record or, if *stripped*, the record without the value, which stays in the engine.
+/// A live key in the index: its full record or, after eviction, the record without the value, which is in the engine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct IndexEntry(Record);
 
@@ -64,7 +64,7 @@ pub(crate) struct VersionMeta {
     pub(crate) value_len: u64,
 }
 
-/// The parsed fields of a record, which may be stripped.
+/// The parsed fields of a record, whose value may be evicted.
 #[derive(Clone, Copy, Default)]
 struct Parts<'a> {
     key: &'a [u8],
@@ -153,7 +153,7 @@ impl Record {
     pub fn encoded(&self) -> &[u8] {
         debug_assert!(
             self.0.first() == Some(&KEY),
-            "a stripped record stays in the index"
+            "a record without its value stays in the index"
         );
         &self.0
     }
@@ -231,8 +231,8 @@ fn part_of<'a>(whole: &'a Bytes, part: &'a [u8]) -> &'a [u8] {
 }
 
 impl IndexEntry {
-    /// An index entry without its value, as read back from the `tip` family.
-    pub(crate) fn stripped(scratch: &mut Vec<u8>, key: &[u8], meta: &VersionMeta) -> Self {
+    /// Creates an index entry without its value, as read back from the index column family.
+    pub(crate) fn from_meta(scratch: &mut Vec<u8>, key: &[u8], meta: &VersionMeta) -> Self {
         scratch.clear();
         scratch.push(STRIPPED_KEY);
         varint::put(scratch, key.len() as u64);
@@ -253,11 +253,11 @@ impl IndexEntry {
     }
 
     /// The same index entry without its value.
-    pub(crate) fn strip(&self, scratch: &mut Vec<u8>) -> Self {
-        Self::stripped(scratch, self.key(), &self.meta())
+    pub(crate) fn evict_value(&self, scratch: &mut Vec<u8>) -> Self {
+        Self::from_meta(scratch, self.key(), &self.meta())
     }
 
-    /// The full record, unless the entry is stripped.
+    /// The full record, unless its value is evicted.
     pub(crate) fn record(&self) -> Option<&Record> {
         (self.0.0.first() == Some(&KEY)).then_some(&self.0)
     }
@@ -279,15 +279,15 @@ impl IndexEntry {
         self.0.parts().meta
     }
 
-    /// Returns whether stripping frees enough memory to be worth a read later.
-    pub(crate) fn is_strippable(&self) -> bool {
+    /// Returns whether evicting the value frees enough memory to be worth a read later.
+    pub(crate) fn is_evictable(&self) -> bool {
         self.record()
-            .is_some_and(|record| record.0.len() > MIN_STRIP_BYTES)
-            && self.meta().value_len >= MIN_STRIP_BYTES as u64
+            .is_some_and(|record| record.0.len() > MIN_EVICTABLE_BYTES)
+            && self.meta().value_len >= MIN_EVICTABLE_BYTES as u64
     }
 
-    /// The bytes of memory that it uses.
-    pub(crate) fn held_bytes(&self) -> usize {
+    /// The bytes of memory that the entry uses.
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.0.0.len()
     }
 
@@ -296,7 +296,7 @@ impl IndexEntry {
         Arc::strong_count(&self.0.0) > 1
     }
 
-    /// The encoded length of the full record, even if the entry is stripped.
+    /// The encoded length of the full record, even if its value is evicted.
     pub(crate) fn encoded_len(&self) -> u64 {
         let missing = match self.record() {
             Some(_) => 0,
@@ -307,16 +307,16 @@ impl IndexEntry {
 
     /// Bytes of memory that count against the budget; small values stay with their keys and do not.
     pub(crate) fn cached_bytes(&self) -> usize {
-        if self.is_strippable() {
+        if self.is_evictable() {
             self.0.0.len()
         } else {
             0
         }
     }
 
-    /// Bytes of memory that stripping cannot free.
+    /// Bytes of memory that eviction cannot free.
     pub(crate) fn fixed_bytes(&self) -> usize {
-        self.held_bytes() - self.cached_bytes()
+        self.memory_bytes() - self.cached_bytes()
     }
 }
 
@@ -431,7 +431,6 @@ mod tests {
 
     #[test]
     fn a_record_has_the_same_bytes_as_its_protobuf_message() {
-        eprintln!("seed 11");
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..2000 {
             let message = random_message(&mut random);
@@ -445,28 +444,22 @@ mod tests {
     }
 
     #[test]
-    fn a_stripped_index_entry_keeps_all_but_the_value_and_is_never_mistaken_for_a_record() {
-        eprintln!("seed 12");
+    fn an_evicted_index_entry_keeps_all_but_the_value_and_is_never_mistaken_for_a_record() {
         let mut random = StdRng::seed_from_u64(holdfast_testkit::seed());
         for _ in 0..2000 {
             let message = random_message(&mut random);
             let entry = IndexEntry::from(Record::new(&fields(&message)));
-            let stripped = entry.strip(&mut Vec::new());
-            assert_eq!(
-                (stripped.key(), stripped.meta()),
-                (entry.key(), entry.meta())
-            );
-            assert_eq!(stripped.meta().value_len, message.value.len() as u64);
-            assert_eq!(stripped.record().is_none(), !message.value.is_empty());
+            let evicted = entry.evict_value(&mut Vec::new());
+            assert_eq!((evicted.key(), evicted.meta()), (entry.key(), entry.meta()));
+            assert_eq!(evicted.meta().value_len, message.value.len() as u64);
+            assert_eq!(evicted.record().is_none(), !message.value.is_empty());
             let kv = KeyValue {
                 value: Bytes::new(),
                 lease: 0,
                 ..message
             };
             assert_eq!(
-                stripped
-                    .without_value(&mut Vec::new(), false)
-                    .to_key_value(),
+                evicted.without_value(&mut Vec::new(), false).to_key_value(),
                 kv
             );
         }
@@ -489,7 +482,8 @@ mod tests {
             );
         }
         assert!(
-            Record::from_encoded(&IndexEntry::from(record).strip(&mut Vec::new()).0.0).is_err()
+            Record::from_encoded(&IndexEntry::from(record).evict_value(&mut Vec::new()).0.0)
+                .is_err()
         );
     }
 }

@@ -34,7 +34,7 @@ mod writer;
 pub use error::{TornTail, WalError};
 use parking_lot::{Condvar, Mutex};
 use state::{Failure, Op, Segment, Shared, State};
-pub use verify::{WalPosition, WalVerified};
+pub use verify::{WalPosition, WalVerifyProgress};
 pub use worker::Worker;
 use writer::BatchWriter;
 

@@ -16,7 +16,7 @@ pub struct WalPosition {
 
 /// The result of [`Wal::verify`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct WalVerified {
+pub struct WalVerifyProgress {
     /// Bytes of records.
     pub bytes: u64,
     /// Where to continue; `None` if all sealed segments were read.
@@ -26,9 +26,9 @@ pub struct WalVerified {
 impl Wal {
     /// Verifies every record from `from` on, until about `budget` bytes were read. Reads only sealed segments: they are
     /// immutable, so anything incomplete in them is corruption.
-    pub fn verify(&self, from: WalPosition, budget: usize) -> Result<WalVerified, WalError> {
+    pub fn verify(&self, from: WalPosition, budget: usize) -> Result<WalVerifyProgress, WalError> {
         let Some((sequence, file)) = self.closed(from.sequence) else {
-            return Ok(WalVerified::default());
+            return Ok(WalVerifyProgress::default());
         };
         // The requested segment may have been purged.
         let offset = if sequence == from.sequence {
@@ -54,7 +54,7 @@ impl Wal {
                     Ok(found) => {
                         at += found.size();
                         if found.kind == Kind::Seal {
-                            return Ok(WalVerified {
+                            return Ok(WalVerifyProgress {
                                 bytes: at as u64,
                                 next: next(sequence.saturating_add(1), 0),
                             });
@@ -70,7 +70,7 @@ impl Wal {
                 }
             };
             if at > 0 {
-                return Ok(WalVerified {
+                return Ok(WalVerifyProgress {
                     bytes: at as u64,
                     next: next(sequence, offset + at as u64),
                 });

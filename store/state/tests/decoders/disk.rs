@@ -27,7 +27,7 @@ use holdfast_state::engine::checkpoint::{Checkpoint, FileEntry, Kind, Manifest};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, Edit, StateEngine, Step};
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::snapshot::Receiver;
 use holdfast_state::types::record::Fields;
 use holdfast_state::wal::{Wal, WalError, WalOptions, dump};
@@ -161,7 +161,7 @@ fn images_of_states() {
 
 /// A database as one file: for each item its family, lengths, key and value.
 fn put_items(out: &mut Vec<u8>, engine: &dyn StateEngine) {
-    for family in Family::ALL {
+    for family in ColumnFamily::ALL {
         let mut visit = |key: &[u8], value: &[u8], _: &mut Vec<u8>| {
             out.push(family as u8);
             for part in [key, value] {
@@ -189,7 +189,7 @@ fn database_of(mut input: &[u8]) -> Arc<MemoryEngine> {
         input = rest;
         let (key, value) = (part(&mut input), part(&mut input));
         batch.put(
-            Family::ALL[usize::from(family) % Family::ALL.len()],
+            ColumnFamily::ALL[usize::from(family) % ColumnFamily::ALL.len()],
             |out| out.extend_from_slice(key),
             |out| out.extend_from_slice(value),
         );
@@ -245,7 +245,7 @@ fn databases() {
         }
         // GC comes last, because it removes data. Each step must make progress.
         let mut gc = GarbageCollector::new(reader);
-        if gc.raise_horizon().is_ok() {
+        if gc.advance_horizon().is_ok() {
             let mut should_continue =
                 || matches!(gc.step(2), Ok(GcProgress { is_done: false, .. }));
             let has_ended = (0..input.len() + 10).any(|_| !should_continue());
@@ -701,11 +701,11 @@ fn write_the_corpus() {
         let found = |state: &[u8]| states.push(state.to_vec());
         let mut found = found;
         engine
-            .get(Family::Meta, schema::META_STATE, &mut found)
+            .get(ColumnFamily::Meta, schema::META_STATE, &mut found)
             .unwrap();
         let mut found = |table: &[u8]| tables.push(table.to_vec());
         engine
-            .get(Family::Meta, schema::META_MEMBERS, &mut found)
+            .get(ColumnFamily::Meta, schema::META_MEMBERS, &mut found)
             .unwrap();
         databases.push(built(&|out| put_items(out, &*engine)));
     }
@@ -724,7 +724,7 @@ fn write_the_corpus() {
     checkpoint.read(0, 0, &mut image).unwrap();
     write_corpus("image", &[image]);
     let mut gc = GarbageCollector::new(machine.reader());
-    gc.raise_horizon().unwrap();
+    gc.advance_horizon().unwrap();
     assert!(!gc.step(3).unwrap().is_done);
     databases.push(built(&|out| put_items(out, &*engine)));
     write_corpus("layout", &states);
@@ -762,10 +762,10 @@ fn write_the_corpus() {
 #[test]
 fn a_database_is_read_back_as_it_was_written() {
     let mut batch = Batch::default();
-    batch.put(Family::Index, |out| out.push(1), |out| out.push(2));
+    batch.put(ColumnFamily::Index, |out| out.push(1), |out| out.push(2));
     assert_eq!(
         batch.iter().collect::<Vec<_>>(),
-        [(Family::Index, Edit::Put(&[1], &[2]))]
+        [(ColumnFamily::Index, Edit::Put(&[1], &[2]))]
     );
     let engine = MemoryEngine::new();
     engine.write(&batch).unwrap();

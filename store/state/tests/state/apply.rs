@@ -8,7 +8,7 @@ use holdfast_proto::etcd::etcdserverpb::PutRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch as EngineBatch, StateEngine};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::types::error::Unsupported;
 use holdfast_state::{
     BATCH_FORMAT, CommandResponse, Entry, FEATURE_LEVEL, LogId, Membership, Options, Payload,
@@ -430,7 +430,7 @@ fn a_database_of_a_newer_level_is_rejected() {
     let engine = Arc::new(MemoryEngine::new());
     let mut batch = EngineBatch::default();
     batch.put(
-        Family::Meta,
+        ColumnFamily::Meta,
         |out| out.extend_from_slice(schema::META_FORMAT),
         |out| schema::put_feature_level(out, FEATURE_LEVEL + 1),
     );

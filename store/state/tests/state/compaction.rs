@@ -9,7 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine, Step};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::{
     Entry, GarbageCollector, Options, Reader, RequestError, StateMachine, schema,
 };
@@ -34,7 +34,7 @@ fn on_each_engine(mut check: impl FnMut(&mut dyn TestEngine)) {
 }
 
 /// The stored keys of a column family.
-fn stored(engine: &dyn StateEngine, family: Family) -> Vec<Vec<u8>> {
+fn stored(engine: &dyn StateEngine, family: ColumnFamily) -> Vec<Vec<u8>> {
     let mut keys = Vec::new();
     engine
         .scan(family, &[], None, &mut |key, _, _| {
@@ -50,7 +50,7 @@ fn a_range_deletion_removes_its_range_but_no_later_writes() {
     on_each_engine(|backend| {
         let set = |batch: &mut Batch, number: u8| {
             batch.put(
-                Family::Changelog,
+                ColumnFamily::Changelog,
                 |key| key.push(number),
                 |value| value.push(1),
             );
@@ -60,17 +60,34 @@ fn a_range_deletion_removes_its_range_but_no_later_writes() {
         backend.engine().write(&batch).unwrap();
         backend.engine().flush().unwrap();
         batch.clear();
-        batch.delete_range(Family::Changelog, |from| from.push(2), |to| to.push(7));
+        batch.delete_range(
+            ColumnFamily::Changelog,
+            |from| from.push(2),
+            |to| to.push(7),
+        );
         set(&mut batch, 4);
-        batch.delete_range(Family::Changelog, |from| from.push(9), |to| to.push(8));
+        batch.delete_range(
+            ColumnFamily::Changelog,
+            |from| from.push(9),
+            |to| to.push(8),
+        );
         backend.engine().write(&batch).unwrap();
         let expected = [0, 1, 4, 7, 8, 9].map(|number| vec![number]);
-        assert_eq!(stored(&*backend.engine(), Family::Changelog), expected);
+        assert_eq!(
+            stored(&*backend.engine(), ColumnFamily::Changelog),
+            expected
+        );
         backend.engine().flush().unwrap();
         backend.crash();
-        assert_eq!(stored(&*backend.engine(), Family::Changelog), expected);
+        assert_eq!(
+            stored(&*backend.engine(), ColumnFamily::Changelog),
+            expected
+        );
         backend.engine().compact_all().unwrap();
-        assert_eq!(stored(&*backend.engine(), Family::Changelog), expected);
+        assert_eq!(
+            stored(&*backend.engine(), ColumnFamily::Changelog),
+            expected
+        );
     });
 }
 
@@ -85,21 +102,25 @@ fn a_full_compaction_drops_versions_below_the_horizon_which_never_falls() {
         };
         for revision in 1..=9 {
             let key = version(revision);
-            batch.put(Family::Kv, |out| out.extend(key), |value| value.push(0));
+            batch.put(
+                ColumnFamily::Kv,
+                |out| out.extend(key),
+                |value| value.push(0),
+            );
         }
         backend.engine().write(&batch).unwrap();
         let all: Vec<_> = (1..=9).rev().map(version).collect();
         backend.engine().compact_all().unwrap();
-        assert_eq!(stored(&*backend.engine(), Family::Kv), all);
-        backend.engine().set_horizon(4);
-        backend.engine().set_horizon(3);
+        assert_eq!(stored(&*backend.engine(), ColumnFamily::Kv), all);
+        backend.engine().set_gc_horizon(4);
+        backend.engine().set_gc_horizon(3);
         backend.engine().compact_all().unwrap();
-        assert_eq!(stored(&*backend.engine(), Family::Kv), all[..6]);
+        assert_eq!(stored(&*backend.engine(), ColumnFamily::Kv), all[..6]);
         // A crash does not bring them back.
         backend.crash();
-        assert_eq!(stored(&*backend.engine(), Family::Kv), all[..6]);
+        assert_eq!(stored(&*backend.engine(), ColumnFamily::Kv), all[..6]);
         backend.engine().compact_all().unwrap();
-        assert_eq!(stored(&*backend.engine(), Family::Kv), all[..6]);
+        assert_eq!(stored(&*backend.engine(), ColumnFamily::Kv), all[..6]);
     });
 }
 
@@ -122,7 +143,7 @@ fn value_at(reader: &Reader, key: &str, revision: i64) -> Result<Option<String>,
 /// Flushes the state, runs GC to completion and returns the horizon.
 fn gc_all(engine: &dyn StateEngine, gc: &mut GarbageCollector) -> i64 {
     engine.flush().unwrap();
-    let horizon = gc.raise_horizon().unwrap();
+    let horizon = gc.advance_horizon().unwrap();
     while !gc.step(7).unwrap().is_done {}
     assert_eq!(gc.cleared().unwrap(), horizon.max(0));
     horizon
@@ -137,11 +158,14 @@ fn versions(engine: &dyn StateEngine) -> BTreeSet<Version> {
         let key = schema::unescape(found.escaped).unwrap();
         (key, found.mod_revision, found.superseded)
     };
-    stored(engine, Family::Kv).into_iter().map(parse).collect()
+    stored(engine, ColumnFamily::Kv)
+        .into_iter()
+        .map(parse)
+        .collect()
 }
 
 fn log_revisions(engine: &dyn StateEngine) -> BTreeSet<i64> {
-    let stored = stored(engine, Family::Changelog);
+    let stored = stored(engine, ColumnFamily::Changelog);
     let revision = |key: &Vec<u8>| schema::log_key(key).unwrap().0;
     stored.iter().map(revision).collect()
 }
@@ -247,7 +271,7 @@ fn a_tombstone_hides_versions_in_files_that_are_not_rewritten() {
     apply(&mut machine, vec![Op::Put(put("b", "1"))]);
     apply(&mut machine, vec![compact(4)]);
     engine.flush().unwrap();
-    gc.raise_horizon().unwrap();
+    gc.advance_horizon().unwrap();
     let mut put_key = Vec::new();
     schema::put_kv_key(&mut put_key, b"a", 2);
     engine.compact(&mut |key| key != put_key);
@@ -266,7 +290,7 @@ fn a_crash_before_a_compaction_is_durable_restores_complete_revisions() {
         }
         machine.flush().unwrap();
         apply(&mut machine, vec![compact(4)]);
-        assert_eq!(gc.raise_horizon().unwrap(), 0);
+        assert_eq!(gc.advance_horizon().unwrap(), 0);
         gc.step(100).unwrap();
         let mut random = StdRng::seed_from_u64(0);
         // Not on RocksDB, where a full compaction flushes first.
@@ -372,7 +396,7 @@ fn the_tombstone_of_a_key_with_very_many_versions_is_removed_last() {
         vec![Op::Put(put("b", "1")), compact(deleted + 1)],
     );
     engine.flush().unwrap();
-    gc.raise_horizon().unwrap();
+    gc.advance_horizon().unwrap();
     let mut steps = 0;
     loop {
         // Wherever GC stops, no older version becomes visible.
@@ -426,7 +450,7 @@ fn run(backend: &mut dyn TestEngine, seed: u64) {
         match random.random_range(0..10) {
             0 => backend.engine().flush().unwrap(),
             1..5 => {
-                gc.raise_horizon().unwrap();
+                gc.advance_horizon().unwrap();
                 gc.step(random.random_range(1..10)).unwrap();
             }
             5 => backend.compact_some(&mut random),
@@ -436,7 +460,7 @@ fn run(backend: &mut dyn TestEngine, seed: u64) {
                 machine = StateMachine::open(backend.engine(), NOTHING_IN_MEMORY).unwrap();
                 gc = GarbageCollector::new(machine.reader());
                 if random.random_bool(0.5) {
-                    gc.raise_horizon().unwrap();
+                    gc.advance_horizon().unwrap();
                     gc.step(random.random_range(1..10)).unwrap();
                 }
                 machine.apply(&log).unwrap();

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use holdfast_state::StoreError;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine, Visitor};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 
 /// A memory engine that counts reads and records its largest write batch.
 #[derive(Default)]
@@ -63,7 +63,7 @@ impl Counting {
 impl StateEngine for Counting {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -73,7 +73,7 @@ impl StateEngine for Counting {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -100,8 +100,8 @@ impl StateEngine for Counting {
         self.inner.durable_meta(key)
     }
 
-    fn set_horizon(&self, revision: i64) {
-        self.inner.set_horizon(revision);
+    fn set_gc_horizon(&self, revision: i64) {
+        self.inner.set_gc_horizon(revision);
     }
 
     fn compact_all(&self) -> Result<(), StoreError> {

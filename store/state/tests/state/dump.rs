@@ -8,7 +8,7 @@ use holdfast_state::backup::dump;
 use holdfast_state::backup::dump::{Filter, Item};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::{FEATURE_LEVEL, Options, StateMachine, schema};
 
 use crate::commands::{apply_one, compact, delete, put, txn};
@@ -48,7 +48,7 @@ const ALL: Filter<'_> = Filter {
     from_revision: 0,
 };
 
-fn lines(engine: &dyn StateEngine, family: Family, filter: &Filter<'_>) -> Vec<String> {
+fn lines(engine: &dyn StateEngine, family: ColumnFamily, filter: &Filter<'_>) -> Vec<String> {
     let mut lines = Vec::new();
     dump::items(engine, family, filter, &mut |item| {
         lines.push(text(&item));
@@ -81,7 +81,7 @@ fn filled() -> Arc<MemoryEngine> {
 fn the_dump_prints_every_family_in_order() {
     let engine = filled();
     assert_eq!(
-        lines(&*engine, Family::Kv, &ALL),
+        lines(&*engine, ColumnFamily::Kv, &ALL),
         [
             "Put 4.1 a = 3",
             "Delete 4.0 superseded a = ",
@@ -92,11 +92,11 @@ fn the_dump_prints_every_family_in_order() {
         ]
     );
     assert_eq!(
-        lines(&*engine, Family::Index, &ALL),
+        lines(&*engine, ColumnFamily::Index, &ALL),
         ["live a at 4 (1)", "live a\\x00b at 3 (0)"]
     );
     assert_eq!(
-        lines(&*engine, Family::Changelog, &ALL),
+        lines(&*engine, ColumnFamily::Changelog, &ALL),
         [
             "Put 2.0 a",
             "Put 3.0 a\\x00b",
@@ -106,7 +106,7 @@ fn the_dump_prints_every_family_in_order() {
             "Delete 6.0 b",
         ]
     );
-    let names = lines(&*engine, Family::Meta, &ALL);
+    let names = lines(&*engine, ColumnFamily::Meta, &ALL);
     assert!(names.contains(&"meta format".to_owned()), "{names:?}");
     assert!(names.contains(&"meta state".to_owned()), "{names:?}");
 }
@@ -118,13 +118,16 @@ fn the_dump_can_be_limited_by_prefix_and_revision() {
         prefix: b"a\0",
         from_revision: 0,
     };
-    assert_eq!(lines(&*engine, Family::Kv, &filter), ["Put 3.0 a\\x00b = "]);
     assert_eq!(
-        lines(&*engine, Family::Index, &filter),
+        lines(&*engine, ColumnFamily::Kv, &filter),
+        ["Put 3.0 a\\x00b = "]
+    );
+    assert_eq!(
+        lines(&*engine, ColumnFamily::Index, &filter),
         ["live a\\x00b at 3 (0)"]
     );
     assert_eq!(
-        lines(&*engine, Family::Changelog, &filter),
+        lines(&*engine, ColumnFamily::Changelog, &filter),
         ["Put 3.0 a\\x00b"]
     );
     let filter = Filter {
@@ -132,12 +135,15 @@ fn the_dump_can_be_limited_by_prefix_and_revision() {
         from_revision: 4,
     };
     assert_eq!(
-        lines(&*engine, Family::Kv, &filter),
+        lines(&*engine, ColumnFamily::Kv, &filter),
         ["Put 4.1 a = 3", "Delete 4.0 superseded a = "]
     );
-    assert_eq!(lines(&*engine, Family::Index, &filter), ["live a at 4 (1)"]);
     assert_eq!(
-        lines(&*engine, Family::Changelog, &filter),
+        lines(&*engine, ColumnFamily::Index, &filter),
+        ["live a at 4 (1)"]
+    );
+    assert_eq!(
+        lines(&*engine, ColumnFamily::Changelog, &filter),
         ["Delete 4.0 a", "Put 4.1 a"]
     );
     let mut seen = 0;
@@ -145,7 +151,7 @@ fn the_dump_can_be_limited_by_prefix_and_revision() {
         seen += 1;
         seen < 2
     };
-    dump::items(&*engine, Family::Kv, &ALL, &mut visit).unwrap();
+    dump::items(&*engine, ColumnFamily::Kv, &ALL, &mut visit).unwrap();
     assert_eq!(seen, 2, "the visitor may end it");
 }
 
@@ -166,9 +172,9 @@ fn the_dump_reports_unreadable_items_and_continues() {
     let engine = filled();
     let mut batch = Batch::default();
     let corruptions = [
-        (Family::Kv, &b"no revision"[..], &b"\0\0"[..]),
-        (Family::Index, b"aa", b"\xff"),
-        (Family::Changelog, b"short", b""),
+        (ColumnFamily::Kv, &b"no revision"[..], &b"\0\0"[..]),
+        (ColumnFamily::Index, b"aa", b"\xff"),
+        (ColumnFamily::Changelog, b"short", b""),
     ];
     for (family, key, value) in corruptions {
         batch.put(
@@ -182,18 +188,20 @@ fn the_dump_reports_unreadable_items_and_continues() {
     schema::put_kv_key(&mut other, b"a", 2);
     let mut stored = Vec::new();
     engine
-        .get(Family::Kv, &other, &mut |value| stored = value.to_vec())
+        .get(ColumnFamily::Kv, &other, &mut |value| {
+            stored = value.to_vec()
+        })
         .unwrap();
     batch.put(
-        Family::Kv,
+        ColumnFamily::Kv,
         |out| schema::put_kv_key(out, b"c", 2),
         |out| out.extend_from_slice(&stored),
     );
     engine.write(&batch).unwrap();
     for (family, corrupt, whole) in [
-        (Family::Kv, 2, 6),
-        (Family::Index, 1, 2),
-        (Family::Changelog, 1, 6),
+        (ColumnFamily::Kv, 2, 6),
+        (ColumnFamily::Index, 1, 2),
+        (ColumnFamily::Changelog, 1, 6),
     ] {
         let lines = lines(&*engine, family, &ALL);
         let is_corrupt = |line: &&String| line.starts_with("corrupt");

@@ -310,7 +310,7 @@ fn an_import_finishes_a_compaction_that_etcd_had_scheduled() {
         let versions = |engine: &dyn StateEngine| {
             let mut count = 0;
             let counted = engine.scan(
-                holdfast_state::schema::Family::Kv,
+                holdfast_state::schema::ColumnFamily::Kv,
                 &[],
                 None,
                 &mut |_, _, _| {

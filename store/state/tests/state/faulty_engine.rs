@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_state::StoreError;
 use holdfast_state::engine::{Batch, StateEngine, Visitor};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use parking_lot::Mutex;
 
 /// The point at which the process crashes.
@@ -68,7 +68,7 @@ fn crash_error() -> StoreError {
 impl StateEngine for Faulty {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -78,7 +78,7 @@ impl StateEngine for Faulty {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -115,8 +115,8 @@ impl StateEngine for Faulty {
         self.inner.durable_meta(key)
     }
 
-    fn set_horizon(&self, revision: i64) {
-        self.inner.set_horizon(revision);
+    fn set_gc_horizon(&self, revision: i64) {
+        self.inner.set_gc_horizon(revision);
     }
 
     fn compact_all(&self) -> Result<(), StoreError> {

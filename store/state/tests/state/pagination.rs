@@ -205,7 +205,7 @@ fn views_are_dropped_when_they_hold_too_much_memory() {
 }
 
 #[test]
-fn held_bytes_include_the_keys_for_a_past_revision() {
+fn memory_bytes_include_the_keys_for_a_past_revision() {
     const KEYS: usize = 100;
     const LEN: usize = 1_000;
     let mut machine =
@@ -221,7 +221,7 @@ fn held_bytes_include_the_keys_for_a_past_revision() {
         let selected = reader.select_keys(&reader.view(), &request, &|| true);
         let selected = selected.unwrap().unwrap().unwrap();
         assert_eq!(selected.len(), KEYS);
-        selected.held_bytes
+        selected.memory_bytes
     };
     assert_eq!(retained_view(0), KEYS * 16);
     let of_past = retained_view(past);
@@ -323,7 +323,7 @@ fn random_request(random: &mut StdRng, view: &View) -> RangeRequest {
 fn retained_views_do_not_change_responses() {
     let seed = seed();
     let mut random = StdRng::seed_from_u64(seed);
-    // A tiny budget strips values, so that held views have to read the engine, too.
+    // A tiny budget evicts values, so that held views have to read the engine, too.
     let open = || {
         let options = Options {
             value_budget_bytes: 1024,

@@ -232,7 +232,7 @@ impl<'a> Run<'a> {
             4 => self.crash(),
             9..15 => {
                 let mut gc = GarbageCollector::new(self.machine().reader());
-                gc.raise_horizon().unwrap();
+                gc.advance_horizon().unwrap();
                 let (_, engine) = self.up.as_ref().unwrap();
                 if self.random.random_bool(0.1) {
                     engine.crash_after(

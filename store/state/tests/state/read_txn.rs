@@ -201,7 +201,7 @@ fn a_compare_of_many_keys_is_charged_for_its_reads_and_needs_one_scan() {
     let view = reader.view();
     let succeeded = |compare: &Compare, work| {
         let request = if_all(compare.clone(), read());
-        let response = reader.txn_within(&view, &request, work, &|| true);
+        let response = reader.txn_with_budget(&view, &request, work, &|| true);
         let response = response.unwrap().unwrap();
         response.map(|response| response.succeeded)
     };
@@ -219,7 +219,7 @@ fn a_compare_of_many_keys_is_charged_for_its_reads_and_needs_one_scan() {
     assert!(reads.gets + reads.items < 40, "it ends early: {reads:?}");
     let reads = engine.reads_of(|| {
         let request = if_all(by_value.clone(), read());
-        let response = reader.txn_within(&view, &request, u64::MAX, &|| false);
+        let response = reader.txn_with_budget(&view, &request, u64::MAX, &|| false);
         assert_eq!(response.unwrap(), Ok(None));
     });
     assert!(reads.gets + reads.items < 40, "cancelled: {reads:?}");

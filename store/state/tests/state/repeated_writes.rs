@@ -7,7 +7,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{RangeRequest, TxnRequest};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::{ChangeSet, Options, StateMachine, StoreError, schema};
 
 use crate::commands::{apply, delete, entry, op, put, range, read, txn};
@@ -222,7 +222,9 @@ fn only_superseded_versions_have_a_sub_revision_in_their_key() {
         found.extend(key.superseded.map(|sub| (key.mod_revision, sub)));
         holdfast_state::engine::Step::Next
     };
-    engine.scan(Family::Kv, &[], None, &mut visit).unwrap();
+    engine
+        .scan(ColumnFamily::Kv, &[], None, &mut visit)
+        .unwrap();
     let newest_first_by_key = [
         (7, 0),
         (7, 1),
@@ -243,7 +245,7 @@ fn a_superseded_version_that_is_missing_is_corruption() {
     apply(&mut machine, commands());
     assert!(history(&machine).is_ok());
     let mut batch = Batch::default();
-    batch.delete(Family::Kv, |out| {
+    batch.delete(ColumnFamily::Kv, |out| {
         schema::put_superseded_kv_key(out, b"b", 7, 1);
     });
     engine.write(&batch).unwrap();

@@ -8,7 +8,7 @@ use holdfast_proto::command::command::Op;
 use holdfast_state::engine::checkpoint::{Checkpoint, MAX_CHUNK_BYTES, Manifest};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{StateEngine, Step, meta};
-use holdfast_state::schema::Family;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::snapshot::{ReceiveError, Received, ReceivedState, Receiver};
 use holdfast_state::{Entry, Options, StateMachine};
 use holdfast_testkit::seed;
@@ -26,12 +26,12 @@ pub(crate) const NOTHING_CACHED: Options = Options {
 };
 
 /// All items but the one that differs between members.
-pub(crate) fn items(engine: &dyn StateEngine) -> Vec<(Family, Vec<u8>, Vec<u8>)> {
+pub(crate) fn items(engine: &dyn StateEngine) -> Vec<(ColumnFamily, Vec<u8>, Vec<u8>)> {
     let mut items = Vec::new();
-    for family in Family::ALL {
+    for family in ColumnFamily::ALL {
         engine
             .scan(family, &[], None, &mut |key, value, _| {
-                if family != Family::Meta || key != b"installed" {
+                if family != ColumnFamily::Meta || key != b"installed" {
                     items.push((family, key.to_vec(), value.to_vec()));
                 }
                 Step::Next
@@ -367,8 +367,8 @@ mod rocks {
         dirs: DbDirs,
         machine: StateMachine,
         checkpoint: Checkpoint,
-        old: Vec<(Family, Vec<u8>, Vec<u8>)>,
-        new: Vec<(Family, Vec<u8>, Vec<u8>)>,
+        old: Vec<(ColumnFamily, Vec<u8>, Vec<u8>)>,
+        new: Vec<(ColumnFamily, Vec<u8>, Vec<u8>)>,
     }
 
     impl Fixture {
@@ -559,7 +559,7 @@ mod rocks {
         let received = receiver.finish().unwrap();
         install(&fixture.dirs, &mut fixture.machine, received).unwrap();
         assert!(weak.upgrade().is_some());
-        let swapped = fixture.machine.reader().swap_engine();
+        let swapped = fixture.machine.reader().engine_handle();
         assert!(items(&swapped) == fixture.new);
         assert!(items(&*view.engine) == fixture.old);
         drop(view);

@@ -7,6 +7,7 @@
 pub(crate) mod create;
 pub(crate) mod delete;
 pub(crate) mod get;
+pub(crate) mod list;
 pub(crate) mod mutation;
 pub(crate) mod patch;
 pub(crate) mod scale;

@@ -4,6 +4,8 @@
 //!
 //! A client that falls too far behind gets a dedicated watcher, which reads the missed events from the store's history
 //! until the client can rejoin. No event is lost, and no client waits for another.
+//!
+//! Bookmarks are sent by each client's watch, in `registry::generic::watch`.
 
 pub(crate) mod batch;
 pub(crate) mod node_index;

@@ -16,15 +16,15 @@ pub(crate) async fn discovery(session: &Session) -> Result<()> {
         "1.37",
     )?;
 
-    let before = session.sent(&["GET /api"]).len();
+    let before = session.requests_matching(&["GET /api"]).len();
     let aggregated = Discovery::new(client.clone()).run_aggregated().await?;
-    let requests = session.sent(&["GET /api"]).len() - before;
+    let requests = session.requests_matching(&["GET /api"]).len() - before;
     ensure_equal("aggregated discovery takes two requests", requests, 2)?;
-    let plain = Discovery::new(client.clone()).run().await?;
+    let unaggregated = Discovery::new(client.clone()).run().await?;
     ensure_equal(
-        "aggregated and plain discovery offer the same",
+        "aggregated and unaggregated discovery list the same resources",
         served_resources(&aggregated),
-        served_resources(&plain),
+        served_resources(&unaggregated),
     )?;
 
     let kind = GroupVersionKind::gvk("apps", "v1", "Deployment");
@@ -52,11 +52,7 @@ pub(crate) async fn discovery(session: &Session) -> Result<()> {
     one.data = serde_json::json!({"data": {"a": "1"}});
     let created = maps.create(&PostParams::default(), &one).await?;
     let types = created.types.context("no types")?;
-    ensure_equal(
-        "the kind of an object without type",
-        &*types.kind,
-        "ConfigMap",
-    )?;
+    ensure_equal("the kind of a dynamic object", &*types.kind, "ConfigMap")?;
     let list = maps
         .list(&ListParams::default().fields("metadata.name=one"))
         .await?;

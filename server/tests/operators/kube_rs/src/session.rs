@@ -70,7 +70,7 @@ impl Session {
     }
 
     /// Returns the requests so far that contain all of `fragments`, as `GET /path?query`.
-    pub(crate) fn sent(&self, fragments: &[&str]) -> Vec<String> {
+    pub(crate) fn requests_matching(&self, fragments: &[&str]) -> Vec<String> {
         let sent = self.sent.lock().expect("the mutex should not be poisoned");
         let has_all =
             |request: &&String| fragments.iter().all(|fragment| request.contains(fragment));

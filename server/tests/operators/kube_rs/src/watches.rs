@@ -110,7 +110,7 @@ pub(crate) async fn watchers() -> Result<()> {
     check_lifecycle(&session, session.maps(), config().page_size(2)).await?;
     ensure_equal(
         "it lists three pages",
-        session.sent(&["GET", "limit=2"]).len(),
+        session.requests_matching(&["GET", "limit=2"]).len(),
         3,
     )?;
     println!(" list at any version, then watch");
@@ -124,7 +124,7 @@ pub(crate) async fn watchers() -> Result<()> {
     ensure_equal(
         "it lists from 0",
         session
-            .sent(&["GET", "resourceVersion=0&resourceVersionMatch=NotOlderThan"])
+            .requests_matching(&["GET", "resourceVersion=0&resourceVersionMatch=NotOlderThan"])
             .len(),
         1,
     )?;
@@ -133,10 +133,14 @@ pub(crate) async fn watchers() -> Result<()> {
     check_lifecycle(&session, session.maps(), config().streaming_lists()).await?;
     ensure_equal(
         "it requests initial events once",
-        session.sent(&["sendInitialEvents=true"]).len(),
+        session.requests_matching(&["sendInitialEvents=true"]).len(),
         1,
     )?;
-    ensure_equal("it never lists", session.sent(&["GET", "limit="]).len(), 0)?;
+    ensure_equal(
+        "it never lists",
+        session.requests_matching(&["GET", "limit="]).len(),
+        0,
+    )?;
     println!(" streaming list of metadata");
     let session = Session::start("metadata").await?;
     let api = session.api::<PartialObjectMeta<ConfigMap>>();
@@ -202,7 +206,7 @@ where
         cached.resource_version(),
         version,
     )?;
-    let watches = session.sent(&["watch=true"]).len();
+    let watches = session.requests_matching(&["watch=true"]).len();
     ensure_true("the watch was restarted several times", watches >= 3)
 }
 
@@ -284,8 +288,8 @@ pub(crate) async fn cut() -> Result<()> {
             .wait_for_events("missed changes are delivered after reconnecting", &lines)
             .await?;
         ensure_equal("the cache contents", reflector.names(), ["a", "c"])?;
-        let initial_lists =
-            proxied.sent(&["sendInitialEvents=true"]).len() + proxied.sent(&["limit="]).len();
+        let initial_lists = proxied.requests_matching(&["sendInitialEvents=true"]).len()
+            + proxied.requests_matching(&["limit="]).len();
         ensure_equal("it listed only once", initial_lists, 1)?;
     }
     Ok(())

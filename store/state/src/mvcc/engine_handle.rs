@@ -9,8 +9,8 @@ use arc_swap::ArcSwap;
 
 use super::reader::View;
 use crate::engine::checkpoint::Checkpoint;
-use crate::engine::{Batch, StateEngine, Verified, VerifyFrom, Visitor};
-use crate::schema::Family;
+use crate::engine::{Batch, StateEngine, VerifyPosition, VerifyProgress, Visitor};
+use crate::schema::ColumnFamily;
 use crate::types::error::StoreError;
 
 /// Forwards to the engine of the latest view.
@@ -18,11 +18,11 @@ use crate::types::error::StoreError;
 /// It shares the pointer that publishes the view, so no caller sees the index of one database and the engine of
 /// another. A running call stays with the database that it started on, and keeps it open.
 #[derive(Clone)]
-pub struct SwapEngine {
+pub struct EngineHandle {
     view: Arc<ArcSwap<View>>,
 }
 
-impl SwapEngine {
+impl EngineHandle {
     pub(crate) fn new(view: Arc<ArcSwap<View>>) -> Self {
         Self { view }
     }
@@ -33,10 +33,10 @@ impl SwapEngine {
     }
 }
 
-impl StateEngine for SwapEngine {
+impl StateEngine for EngineHandle {
     fn get(
         &self,
-        family: Family,
+        family: ColumnFamily,
         key: &[u8],
         found: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, StoreError> {
@@ -45,7 +45,7 @@ impl StateEngine for SwapEngine {
 
     fn scan(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
@@ -53,14 +53,14 @@ impl StateEngine for SwapEngine {
         self.engine().scan(family, from, to, visit)
     }
 
-    fn scan_once(
+    fn scan_uncached(
         &self,
-        family: Family,
+        family: ColumnFamily,
         from: &[u8],
         to: Option<&[u8]>,
         visit: &mut Visitor<'_>,
     ) -> Result<(), StoreError> {
-        self.engine().scan_once(family, from, to, visit)
+        self.engine().scan_uncached(family, from, to, visit)
     }
 
     fn write(&self, batch: &Batch) -> Result<(), StoreError> {
@@ -75,8 +75,8 @@ impl StateEngine for SwapEngine {
         self.engine().durable_meta(key)
     }
 
-    fn set_horizon(&self, revision: i64) {
-        self.engine().set_horizon(revision);
+    fn set_gc_horizon(&self, revision: i64) {
+        self.engine().set_gc_horizon(revision);
     }
 
     fn checkpoint(&self) -> Result<Checkpoint, StoreError> {
@@ -87,7 +87,7 @@ impl StateEngine for SwapEngine {
         self.engine().compact_all()
     }
 
-    fn verify(&self, from: &VerifyFrom, budget: u64) -> Result<Verified, StoreError> {
+    fn verify(&self, from: &VerifyPosition, budget: u64) -> Result<VerifyProgress, StoreError> {
         self.engine().verify(from, budget)
     }
 
