@@ -819,6 +819,11 @@ fn config_file_error_names_the_file_and_the_reason() {
             r#"unknown key "nmae"; did you mean "name"?"#,
         ),
         (
+            "quotes.yml",
+            "data-dir: 1.10",
+            r#""data-dir": expected a string; put the value in quotes"#,
+        ),
+        (
             "d.json",
             r#"{"name": {}}"#,
             r#""name": expected a scalar value"#,

@@ -231,7 +231,7 @@ impl Config {
             values.set(known_flag(name), value.to_owned(), format!("--{name}"))?;
         }
         let mut warnings = values.read_environment(environment)?;
-        if values.is_set("config-file") {
+        if !values.string("config-file").is_empty() {
             let path = PathBuf::from(values.string("config-file"));
             let has_other_flags = values.changed().any(|(flag, _)| flag.name != "config-file");
             values = Values::from_file(&path)?;

@@ -111,6 +111,12 @@ impl Values {
                 // etcd's files store durations in nanoseconds.
                 (Json::Number(number), ValueType::Duration) => format!("{number}ns"),
                 (Json::String(value), _) => value.clone(),
+                // YAML reads `no` as false and `1.10` as 1.1, so the original text is lost.
+                (_, ValueType::Str) if entry.is_boolean() || entry.is_f64() => {
+                    return Err(error(format!(
+                        "{name:?}: expected a string; put the value in quotes"
+                    )));
+                }
                 (Json::Bool(_) | Json::Number(_), _) => entry.to_string(),
                 (Json::Array(items), ValueType::List) => {
                     let items: Option<Vec<_>> = items.iter().map(Json::as_str).collect();
