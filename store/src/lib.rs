@@ -46,7 +46,8 @@
 //! # Failures
 //!
 //! The store never retries a write. [`ErrorKind::Unavailable`] means that the request had no effect, so it is safe to
-//! retry. [`ErrorKind::UnknownOutcome`] means that the write may still be applied.
+//! retry. [`ErrorKind::UnknownOutcome`] means that the write may still be applied. Some error
+//! messages name the flag or the `etcdctl` command that an operator of the Holdfast server would use.
 //!
 //! # What the store does to your process
 //!

@@ -1,7 +1,10 @@
 //! Configures and starts a member.
 
+use crate::raft;
+use crate::storage::data_dir::DataDirError;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,13 +32,15 @@ const MAX_REQUEST_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 #[must_use]
 pub struct Builder {
     config: Config,
+    has_cluster: bool,
     listen_url: Option<String>,
+    start_timeout: Option<Duration>,
     request_timeout: Option<Duration>,
     memory_budget: Option<u64>,
 }
 
 impl Builder {
-    /// Sets the member's name, which must be unique in the cluster. The default is `default`.
+    /// Sets the member's name, by which it finds itself in [`Builder::cluster`]. The default is `default`.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.config.name = name.into();
         self
@@ -56,7 +61,8 @@ impl Builder {
     /// Sets the initial members as pairs of name and peer URL, such as `("n1", "https://10.0.0.1:2380")`.
     ///
     /// The list includes this member, and must be the same on all members of a new cluster. After the first start, the
-    /// membership in the data directory takes precedence, and only this member's own URL is used.
+    /// membership in the data directory takes precedence, and this member's URL only selects the port to listen on.
+    /// To move a member to another URL, call [`Store::update_member`] first. A sole member updates its URL by itself.
     pub fn cluster<N: Into<String>, U: Into<String>>(
         mut self,
         members: impl IntoIterator<Item = (N, U)>,
@@ -65,6 +71,7 @@ impl Builder {
             .into_iter()
             .map(|(name, url)| (name.into(), url.into()));
         self.config.initial_cluster = members.collect();
+        self.has_cluster = true;
         self
     }
 
@@ -108,20 +115,24 @@ impl Builder {
         self
     }
 
-    /// Sets how long a follower waits for the leader before it starts an election. The default is one second.
+    /// Sets how long a follower waits for the leader before it starts an election.
+    ///
+    /// The default is one second, and the range is 50 ms to 50 s.
     pub fn election_timeout(mut self, timeout: Duration) -> Self {
         self.config.election_timeout = timeout;
         self.config.heartbeat_interval = timeout / 10;
         self
     }
 
-    /// Sets the timeout of each request. The default is five seconds plus two election timeouts, and at least seven.
+    /// Sets the timeout of each request, which may be at most a day.
+    ///
+    /// The default is five seconds plus two election timeouts, and at least seven seconds.
     pub fn request_timeout(mut self, timeout: Duration) -> Self {
         self.request_timeout = Some(timeout);
         self
     }
 
-    /// Compacts history automatically once it is older than `retention`.
+    /// Compacts history automatically once it is older than `retention`, which must be at least a second.
     ///
     /// By default, history is kept until [`Store::compact`] is called.
     pub fn auto_compaction(mut self, retention: Duration) -> Self {
@@ -143,11 +154,23 @@ impl Builder {
         self
     }
 
+    /// Limits how long [`Builder::start`] waits for a leader. By default, it waits indefinitely.
+    ///
+    /// After the timeout, the member is shut down, which can take a few more seconds, and the start fails with
+    /// [`ErrorKind::Unavailable`]. It can then be retried immediately.
+    pub fn start_timeout(mut self, timeout: Duration) -> Self {
+        self.start_timeout = Some(timeout);
+        self
+    }
+
     /// Starts the member, and waits until the cluster has a leader and this member has caught up with it.
     ///
-    /// That needs a majority of the members, so members in one process must be started concurrently. There is no
-    /// timeout. Dropping the future cancels the start in the background.
+    /// That needs a majority of the members, so members in one process must be started concurrently.
+    ///
+    /// Dropping the future cancels the start in the background, so the port and the directory stay in use for a moment.
+    /// To retry a start, use [`Builder::start_timeout`] instead.
     pub async fn start(self) -> Result<Store, Error> {
+        let timeout = self.start_timeout.unwrap_or(Duration::MAX);
         let config = self.validate()?;
         let cancel = CancelOnDrop(Arc::default());
         let cancelled = cancel.0.clone();
@@ -156,14 +179,17 @@ impl Builder {
                 .start(cancelled)
                 .map(Store::new)
         };
-        run_blocking(start).await?.map_err(|error| {
-            let kind = match error {
-                StartError::Config(_) | StartError::NoPeerPort => ErrorKind::InvalidArgument,
-                StartError::Join(_) => ErrorKind::FailedPrecondition,
-                _ => ErrorKind::Io,
-            };
-            Error::new(kind, error)
-        })
+        let mut started = pin!(run_blocking(start));
+        let result = match tokio::time::timeout(timeout, &mut started).await {
+            Ok(result) => result,
+            Err(_) => {
+                drop(cancel);
+                started.await
+            }
+        };
+        let store = result?.map_err(start_error)?;
+        store.publish_url_of_sole_member().await?;
+        Ok(store)
     }
 
     /// Creates the data directory from a snapshot file. Call [`Builder::start`] afterwards.
@@ -226,7 +252,7 @@ impl Builder {
             config.memory = MemoryBudget::split(bytes)
                 .ok_or_else(|| Error::invalid("the memory budget must be at least 64 MiB"))?;
         }
-        if config.initial_cluster.is_empty() {
+        if !self.has_cluster {
             let has_peer_options =
                 config.is_joining || config.peer_tls.is_some() || self.listen_url.is_some();
             require(
@@ -282,6 +308,28 @@ fn configure_peers(config: &mut Config, listen_url: Option<String>) -> Result<()
     config.listen_peer_urls = vec![listen_url];
     config.initial_advertise_peer_urls = vec![own_url.clone()];
     Ok(())
+}
+
+/// Classifies a startup error, and rewords those whose advice is about the server's flags.
+fn start_error(error: StartError) -> Error {
+    match error {
+        StartError::Listen { url, source } => {
+            Error::new(ErrorKind::Io, format!("cannot listen on {url}: {source}"))
+        }
+        StartError::NoPeerPort => Error::invalid(
+            "the data directory belongs to a cluster of several members; set cluster()",
+        ),
+        StartError::Config(_) => Error::invalid(error),
+        StartError::Raft(raft::StartError::NoLeader(_)) => {
+            Error::new(ErrorKind::Unavailable, error)
+        }
+        StartError::Join(_)
+        | StartError::Raft(raft::StartError::Stopped(_))
+        | StartError::DataDir(DataDirError::Quarantined { .. } | DataDirError::Copied { .. }) => {
+            Error::new(ErrorKind::FailedPrecondition, error)
+        }
+        _ => Error::new(ErrorKind::Io, error),
+    }
 }
 
 /// Cancels a start whose future is dropped.

@@ -112,6 +112,31 @@ impl Store {
         promoted.map(drop).map_err(Error::from_membership)
     }
 
+    /// Changes the URL at which the other members reach a member. Restart that member with the new URL afterwards.
+    pub async fn update_member(&self, id: MemberId, peer_url: &str) -> Result<(), Error> {
+        let handle = self.handle()?;
+        let updated = membership::update(
+            &handle,
+            &request_context(&handle),
+            id.get(),
+            &[peer_url.to_owned()],
+        )
+        .await;
+        updated.map(drop).map_err(Error::from_membership)
+    }
+
+    /// Stores the configured peer URL of a sole member, so that a store that began without peers can get some.
+    pub(super) async fn publish_url_of_sole_member(&self) -> Result<(), Error> {
+        let handle = self.handle()?;
+        let own = &handle.own;
+        let has_moved = matches!(&handle.members()[..], [sole] if sole.id == own.id && sole.peer_urls != own.peer_urls);
+        if has_moved && !handle.config.listen_peer_urls.is_empty() {
+            self.update_member(MemberId(own.id), &own.peer_urls[0])
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Removes a member, which then stops. The change is rejected if the remaining members would lack a quorum.
     pub async fn remove_member(&self, id: MemberId) -> Result<(), Error> {
         let handle = self.handle()?;

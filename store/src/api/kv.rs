@@ -46,7 +46,7 @@ impl Store {
         }
     }
 
-    /// Writes a value, and returns the revision of the write.
+    /// Writes a value, and returns the revision of the write. A request, transactions included, may have 1.5 MiB.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Put<'_> {
         Put {
             store: self,

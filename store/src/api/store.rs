@@ -1,5 +1,6 @@
 //! The handle to a running member, and its lifecycle.
 
+use futures_util::future::BoxFuture;
 use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -26,7 +27,13 @@ pub struct Store {
 }
 
 /// The registration of a watch. The store clears it at shutdown, so that no watch keeps the database open.
-pub(super) type WatchSlot = Mutex<Option<LocalWatcher>>;
+pub(super) type WatchSlot = Mutex<Option<Registration>>;
+
+pub(super) struct Registration {
+    pub(super) watcher: LocalWatcher,
+    /// Resolves when the member stops, with the reason if it has failed.
+    pub(super) stopped: BoxFuture<'static, Option<String>>,
+}
 
 pub(super) struct Shared {
     /// `None` once shutdown has begun.
@@ -43,8 +50,11 @@ impl Shared {
         create: impl FnOnce(&MemberHandle) -> LocalWatcher,
     ) -> Result<Arc<WatchSlot>, Error> {
         let handle = self.handle.read();
-        let listener = create(handle.as_ref().ok_or_else(Error::stopped)?);
-        let slot = Arc::new(Mutex::new(Some(listener)));
+        let handle = handle.as_ref().ok_or_else(Error::stopped)?;
+        let slot = Arc::new(Mutex::new(Some(Registration {
+            watcher: create(handle),
+            stopped: Box::pin(handle.node.stop_reason()),
+        })));
         let mut watches = self.watches.lock();
         if watches.len() == watches.capacity() {
             watches.retain(|watch| watch.strong_count() > 0);
@@ -91,8 +101,9 @@ impl Store {
 
     /// Shuts the member down, for all clones.
     ///
-    /// A leader first transfers leadership. Pending requests fail and watches end. When this returns, all threads have
-    /// ended, the peer port is closed and the data directory is unlocked.
+    /// A leader first transfers leadership. Pending requests fail and watches end. When this returns, the member's
+    /// threads have ended, the peer port is closed and the data directory is unlocked. RocksDB's two background threads
+    /// and the TLS handshake threads are shared by the whole process, and stay.
     pub async fn shutdown(&self) {
         let shared = self.shared.clone();
         if let Err(error) = tokio::task::spawn_blocking(move || shared.stop()).await {
@@ -103,6 +114,7 @@ impl Store {
     /// Waits until the member stops, and returns the reason.
     ///
     /// A member stops by itself if its disk fails, if its data is corrupt, or if it is removed from the cluster.
+    /// It keeps its port and its data directory until it is shut down or dropped.
     pub async fn stopped(&self) -> Error {
         // This future owns no handle, so it does not keep the database open.
         let Ok(reason) = self.handle().map(|handle| handle.node.stop_reason()) else {

@@ -43,8 +43,10 @@ impl Store {
 
 /// A transaction, which is sent when it is awaited. [`Store::txn`] creates one.
 ///
-/// It may have 128 comparisons and 128 operations in each branch. A branch must not write a key twice. All writes of a
-/// transaction share one revision.
+/// It may have 128 comparisons and 128 operations in each branch. A branch must not put a key twice, or put a
+/// key that it also deletes; as in etcd, deletes without an upper bound are exempt from that check.
+///
+/// All writes of a transaction share one revision.
 #[derive(Debug)]
 #[must_use = "a request does nothing until it is awaited"]
 pub struct Txn<'a> {

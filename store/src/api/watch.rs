@@ -104,9 +104,15 @@ impl Watch {
                 Some(slot) => slot,
                 None => self.slot.insert(self.register()?),
             };
-            let mut listener = slot.lock();
-            let listener = listener.as_mut().ok_or_else(Error::stopped)?;
-            match ready!(listener.poll_next(context)) {
+            let mut registration = slot.lock();
+            let registration = registration.as_mut().ok_or_else(Error::stopped)?;
+            let Poll::Ready(update) = registration.watcher.poll_next(context) else {
+                let reason = ready!(registration.stopped.as_mut().poll(context));
+                return Poll::Ready(Err(reason.map_or_else(Error::stopped, |reason| {
+                    Error::new(ErrorKind::Stopped, reason)
+                })));
+            };
+            match update {
                 Ok(WatchUpdate::Events { events, .. }) => self
                     .buffered
                     .extend(events.into_iter().map(Event::from_proto)),

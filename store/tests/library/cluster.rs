@@ -1,5 +1,6 @@
 //! Clusters of several members in one process.
 
+use futures_util::StreamExt as _;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -102,10 +103,12 @@ async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
     let listed = second.members().await.unwrap();
     assert_eq!(listed.iter().filter(|member| !member.is_learner).count(), 2);
 
+    let mut changes = second.watch("color");
     eventually_async("the removal", async || first.remove_member(id).await).await;
     let reason = second.stopped().await;
     assert!(reason.to_string().contains("removed"), "{reason}");
     assert_eq!(kind(second.get("color").await), ErrorKind::Stopped);
+    assert_eq!(kind(changes.next().await.unwrap()), ErrorKind::Stopped);
     second.shutdown().await;
     put(&first, "color", "green").await;
 }
@@ -120,5 +123,40 @@ async fn a_member_without_a_peer_port_cannot_add_others() {
     assert_eq!(
         kind(store.add_member("nonsense").await),
         ErrorKind::InvalidArgument
+    );
+}
+
+#[tokio::test]
+async fn a_store_that_began_without_peers_can_grow() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Store::builder()
+        .name("n1")
+        .data_dir(directory.path().join("data"));
+    builder
+        .clone()
+        .start()
+        .await
+        .unwrap()
+        .put("color", "blue")
+        .await
+        .unwrap();
+
+    let members = [("n1", peer_url("http")), ("n2", peer_url("http"))];
+    let first = builder.cluster([members[0].clone()]).start().await.unwrap();
+    assert_eq!(
+        first.members().await.unwrap()[0].peer_urls,
+        [members[0].1.clone()]
+    );
+    first.add_learner(&members[1].1).await.unwrap();
+    let second = Store::builder()
+        .name("n2")
+        .in_memory()
+        .cluster(members)
+        .join();
+    assert_eq!(
+        value(&second.start().await.unwrap(), "color")
+            .await
+            .unwrap(),
+        "blue"
     );
 }

@@ -16,6 +16,10 @@ async fn invalid_configurations_are_rejected() {
         (Store::builder(), "data_dir()"),
         (memory().data_dir("data"), "data_dir()"),
         (memory().join(), "need cluster()"),
+        (
+            memory().cluster(Vec::<(&str, &str)>::new()),
+            "does not list",
+        ),
         (memory().memory_budget(1), "64 MiB"),
         (
             memory().election_timeout(Duration::ZERO),
@@ -104,6 +108,19 @@ async fn a_cancelled_start_releases_its_port() {
         TcpListener::bind(address)
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_start_that_timed_out_can_be_retried_immediately() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Store::builder()
+        .name("n1")
+        .data_dir(directory.path().join("data"))
+        .cluster([("n1", peer_url("http")), ("n2", peer_url("http"))])
+        .start_timeout(Duration::ZERO);
+    for _attempt in 0..2 {
+        assert_eq!(kind(builder.clone().start().await), ErrorKind::Unavailable);
+    }
 }
 
 #[tokio::test]
