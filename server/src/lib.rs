@@ -6,6 +6,7 @@ pub mod cli;
 pub mod config;
 mod kube_storage;
 pub mod logging;
+mod probe;
 pub mod serve;
 mod signals;
 mod ui;

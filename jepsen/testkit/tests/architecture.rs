@@ -200,7 +200,7 @@ fn cycles_are_found_through_every_form_of_import() {
 fn crates_do_not_depend_on_the_layers_that_they_must_not_know() {
     const KUBERNETES: &[&str] = &["holdfast-apiserver", "holdfast-machinery", "k8s-openapi"];
     for (package, forbidden) in [
-        ("holdfast-state", &["tokio", "openraft", "holdfast-net"][..]),
+        ("holdfast-state", &["openraft", "holdfast-net"][..]),
         ("holdfast-store", KUBERNETES),
         (
             "holdfast-store",

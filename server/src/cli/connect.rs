@@ -1,7 +1,5 @@
 //! The connection flags of the subcommands that are clients. They are the same as etcdctl's.
 
-use std::io;
-
 use holdfast_net::tls::{Identity, Settings};
 
 use super::usage_error;
@@ -68,15 +66,4 @@ fn endpoint_url(endpoint: &str, default_scheme: &str) -> Result<String, clap::Er
         )));
     }
     Ok(format!("{scheme}://{address}"))
-}
-
-/// Describes a connection error in terms of these flags.
-pub(super) fn describe_connect_error(error: &io::Error) -> String {
-    let message = holdfast_store::internal::types::error_chain(error);
-    // The name of the TLS alert.
-    if message.contains("CertificateRequired") {
-        return "the server requires a client certificate: pass one with --cert and --key"
-            .to_owned();
-    }
-    message
 }

@@ -8,7 +8,7 @@ mod format;
 mod kubeconfig;
 mod recover;
 mod snapshot;
-pub(crate) mod status;
+mod status;
 #[cfg(test)]
 mod tests;
 

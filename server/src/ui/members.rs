@@ -13,8 +13,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Ui;
-use crate::cli::status::endpoint::{Endpoint, EndpointError};
-use crate::cli::status::role;
+use crate::probe::{Endpoint, EndpointError, role};
 
 /// The timeout of a status request to another member.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

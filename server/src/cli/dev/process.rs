@@ -14,8 +14,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::dir::DevDir;
 use super::{BoxError, STOP_TIMEOUT};
-use crate::cli::status::endpoint::{Endpoint, EndpointError};
-use crate::cli::status::{role, size};
+use crate::cli::status::size;
+use crate::probe::{Endpoint, EndpointError, role};
 
 /// The timeout of a status request.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);

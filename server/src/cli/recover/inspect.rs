@@ -7,9 +7,8 @@ use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotMeta, Vote};
-use holdfast_store::internal::raft::StartError;
-use holdfast_store::internal::raft::startup_check;
 use holdfast_store::internal::raft::startup_check::Reconciliation;
+use holdfast_store::internal::raft::{StartError, startup_check};
 use holdfast_store::internal::storage::data_dir::{Identity, RecoveryDir};
 
 use super::BoxError;

@@ -19,8 +19,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message as _;
 
 use super::{BackupError, Progress, file, log};
-use crate::cli::connect::describe_connect_error;
 use crate::cli::format::format_bytes;
+use crate::probe::describe_connect_error;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

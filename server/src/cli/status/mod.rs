@@ -1,6 +1,5 @@
 //! `holdfast status`: queries the members of a cluster and prints their health.
 
-pub(crate) mod endpoint;
 mod report;
 
 use std::io::{self, Write as _};
@@ -12,11 +11,11 @@ use holdfast_net::dialer::Dialer;
 use holdfast_net::tls::Tls;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 
-use self::endpoint::{Endpoint, EndpointError};
+pub(crate) use self::report::size;
 use self::report::{Report, Row};
-pub(crate) use self::report::{role, size};
 use super::connect::ConnectArgs;
 use crate::config::syntax;
+use crate::probe::{Endpoint, EndpointError};
 
 /// Show the health of a Holdfast or etcd cluster
 ///

@@ -6,8 +6,8 @@ use holdfast_etcd::parse_storage_version;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use serde_json::{Value, json};
 
-use super::endpoint::{EndpointError, strip_scheme};
 use crate::cli::format::{Align, format_bytes, table};
+use crate::probe::{EndpointError, id_of, role, strip_scheme};
 
 /// One endpoint and its response.
 pub(super) struct Row {
@@ -42,20 +42,6 @@ impl Row {
     fn role(&self) -> &'static str {
         role(self.response.as_ref().ok())
     }
-}
-
-/// Returns a member's Raft role.
-pub(crate) fn role(response: Option<&StatusResponse>) -> &'static str {
-    match response {
-        None => "unreachable",
-        Some(status) if status.is_learner => "learner",
-        Some(status) if status.leader != 0 && status.leader == id_of(status) => "leader",
-        Some(_) => "follower",
-    }
-}
-
-fn id_of(status: &StatusResponse) -> u64 {
-    status.header.as_ref().map_or(0, |header| header.member_id)
 }
 
 fn cluster_of(status: &StatusResponse) -> u64 {

@@ -16,8 +16,6 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::types::auth_error::AuthError;
 use tonic::{Code, Response, Status};
 
-use crate::cli::connect::describe_connect_error;
-
 /// Why a request to an endpoint failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EndpointError {
@@ -137,9 +135,34 @@ impl Endpoint {
 }
 
 /// Removes the scheme from a URL.
-pub(super) fn strip_scheme(url: &str) -> &str {
+pub(crate) fn strip_scheme(url: &str) -> &str {
     let address = url.strip_prefix("http://");
     address
         .or_else(|| url.strip_prefix("https://"))
         .unwrap_or(url)
+}
+
+/// Returns a member's Raft role.
+pub(crate) fn role(response: Option<&StatusResponse>) -> &'static str {
+    match response {
+        None => "unreachable",
+        Some(status) if status.is_learner => "learner",
+        Some(status) if status.leader != 0 && status.leader == id_of(status) => "leader",
+        Some(_) => "follower",
+    }
+}
+
+pub(crate) fn id_of(status: &StatusResponse) -> u64 {
+    status.header.as_ref().map_or(0, |header| header.member_id)
+}
+
+/// Describes a connection error in terms of these flags.
+pub(crate) fn describe_connect_error(error: &io::Error) -> String {
+    let message = holdfast_store::internal::types::error_chain(error);
+    // The name of the TLS alert.
+    if message.contains("CertificateRequired") {
+        return "the server requires a client certificate: pass one with --cert and --key"
+            .to_owned();
+    }
+    message
 }
