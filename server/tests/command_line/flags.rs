@@ -442,7 +442,7 @@ fn node_without_arguments_prints_getting_started_hints() {
         .lines()
         .map_while(Result::ok);
     let text: Vec<String> = lines
-        .take_while(|line| !line.starts_with("Ctrl-C"))
+        .take_while(|line| !line.contains("holdfast --help"))
         .collect();
     let _ = child.kill();
     let _ = child.wait();
