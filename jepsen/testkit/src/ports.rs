@@ -9,6 +9,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::sync::Mutex;
 
+use tokio::net::TcpSocket;
+
 /// All blocks lie below the ephemeral port range.
 const FIRST_PORT: u16 = 10_000;
 const BLOCK_SIZE: u16 = 100;
@@ -48,7 +50,7 @@ impl Claims {
             let first = self.unused.start;
             self.unused.start += count;
             // Other programs may use ports inside a claimed block.
-            if (first..first + count).all(|port| listen(port).is_ok()) {
+            if (first..first + count).all(is_free) {
                 return Ok(first);
             }
         }
@@ -74,6 +76,18 @@ impl Claims {
 
 fn listen(port: u16) -> io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port))
+}
+
+/// Returns whether a server could listen on `port`.
+///
+/// The probe binds, but must not listen. A child process that another thread is spawning holds a copy of the socket
+/// until it calls `exec`, and a listening copy would accept connections meant for the server, or make its bind fail.
+fn is_free(port: u16) -> bool {
+    let probe = TcpSocket::new_v4().and_then(|socket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())
+    });
+    probe.is_ok()
 }
 
 /// Allocates the port range that `holdfast dev` needs, and returns its first port.
