@@ -41,6 +41,7 @@ const MAX_BOOT_IDS: usize = 16;
 /// The recorded progress of one peer. The field names are part of the file format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct ProgressRecord {
+    #[serde(rename = "starts")]
     boot_ids: BTreeSet<u64>,
     /// The highest term in which it voted.
     term: u64,
@@ -419,6 +420,14 @@ mod tests {
             }),
             ..PeerProgress::default()
         }
+    }
+
+    #[test]
+    fn the_file_format_is_stable() {
+        let text =
+            r#"{"checksum":"","members":{"7":{"starts":[11],"term":5,"acknowledged":[5,4,90]}}}"#;
+        let file: ProgressFile = serde_json::from_str(text).unwrap();
+        assert_eq!(serde_json::to_string(&file).unwrap(), text);
     }
 
     #[test]
