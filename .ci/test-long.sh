@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness seeds browser clients library control-plane etcd-e2e upgrade doc mutants dist)
+parts=(faults controls robustness delays seeds browser clients library control-plane etcd-e2e upgrade doc mutants dist)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
@@ -23,6 +23,14 @@ part_controls() { tests --test processes -- --ignored --test-threads=1 cluster::
 part_robustness() {
   .ci/tools.sh robustness
   $sudo target/debug/jepsen robustness --checker "$(command -v robustness)" --binary "$holdfast" --seed "${SEED:-1}"
+}
+
+# Both kinds of checkers with the delays of three regions, where many requests are in flight during each fault.
+part_delays() {
+  .ci/tools.sh robustness
+  local options=(--binary "$holdfast" --round-trip-ms 20 --sync-ms 1 --converge-ms 30000 --seed "${SEED:-15}")
+  $sudo target/debug/jepsen suite "${options[@]}" --minutes "${MINUTES:-3}"
+  $sudo target/debug/jepsen robustness "${options[@]}" --checker "$(command -v robustness)"
 }
 
 # The simulation and the fuzzers, with more cases than in `make test`.

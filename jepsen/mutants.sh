@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Enables each mutant (see store/src/mutant.rs) in turn. Its test must fail, and for the expected reason.
+# Enables each mutant (see store/state/src/mutant.rs) in turn. Its test must fail, and for the expected reason.
 #
 # usage: make test-long PARTS=mutants [ONLY="NAME.."]
 set -euo pipefail
@@ -19,6 +19,7 @@ leader-restored       simulation $cluster but another member applied|were observ
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
 unknown-outcome-reported-as-rejected  simulation $cluster which no operation requested|returned Rejected and took effect
 read-unconfirmed      simulation $cluster was observed before its invocation
+read-confirmed-by-minority  simulation $cluster was observed before its invocation
 read-locally          simulation $cluster was observed before its invocation
 read-before-apply     simulation $cluster was observed before its invocation
 renewal-unconfirmed   simulation multi_node::paused_leader_confirms_leadership renewed lease .* until

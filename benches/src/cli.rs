@@ -8,7 +8,7 @@ use crate::args::{CLUSTER_HEADING, Invocation, OUTPUT_HEADING};
 use crate::load::Workload;
 use crate::scenarios::control_plane::{self, access, objects};
 use crate::scenarios::{
-    catchup, compare, failover, fanout, isolation, kubernetes, load, operations, scale,
+    catchup, compare, failover, fanout, isolation, kubernetes, latency, load, operations, scale,
 };
 
 /// Benchmarks for etcd v3 clusters and for Holdfast's Kubernetes API
@@ -52,6 +52,8 @@ enum Command {
     Kubernetes(kubernetes::Args),
     /// CPU per operation, throughput and latency of every workload, compared with etcd
     Compare(compare::Args),
+    /// Latency of a three-member cluster across racks, zones or regions, compared with etcd
+    Latency(latency::Args),
     /// Write downtime of a three-member cluster that loses its leader, compared with etcd
     Failover(failover::Args),
     /// How fast a new member catches up with a busy cluster, compared with etcd
@@ -84,6 +86,7 @@ pub(crate) fn run() -> Result<()> {
         Command::Fanout(args) => fanout::main(args, invocation),
         Command::Kubernetes(args) => kubernetes::main(args, invocation),
         Command::Compare(args) => compare::main(args, invocation),
+        Command::Latency(args) => latency::main(args, invocation),
         Command::Failover(args) => failover::main(args, invocation),
         Command::Catchup(args) => catchup::main(args, invocation),
         Command::Scale(args) => scale::main(args),
@@ -157,6 +160,9 @@ mod tests {
             ("put --in-flight 0", ValueValidation),
             ("load --workload put --threads 0", ValueValidation),
             ("control-plane --pods 0", ValueValidation),
+            ("latency --loads writes:0", ValueValidation),
+            ("latency --sync-ms=-1", ValueValidation),
+            ("fanout --endpoints a:1 --topology zones", ArgumentConflict),
             ("compare --api --tls", ArgumentConflict),
             ("compare --api --servers etcd", ArgumentConflict),
             ("compare --quick --seconds 5", ArgumentConflict),

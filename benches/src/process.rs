@@ -17,6 +17,8 @@ pub(crate) struct Usage {
     pub(crate) rss_anon_kib: u64,
     /// Peak resident memory.
     pub(crate) peak_rss_kib: u64,
+    /// Bytes written to storage since the process started, if the kernel reports them.
+    pub(crate) written_bytes: Option<u64>,
 }
 
 impl Usage {
@@ -39,6 +41,10 @@ impl Usage {
             rss_kib: self.rss_kib + other.rss_kib,
             rss_anon_kib: self.rss_anon_kib + other.rss_anon_kib,
             peak_rss_kib: self.peak_rss_kib + other.peak_rss_kib,
+            written_bytes: self
+                .written_bytes
+                .zip(other.written_bytes)
+                .map(|(one, other)| one + other),
         }
     }
 
@@ -53,8 +59,15 @@ impl Usage {
             fs::read_to_string(&path).with_context(|| format!("reading {path}"))
         };
         let ticks = rustix::param::clock_ticks_per_second();
-        parse(&file("stat")?, &file("status")?, ticks)
-            .with_context(|| format!("usage of process {process}"))
+        let usage = parse(&file("stat")?, &file("status")?, ticks);
+        let io = file("io").unwrap_or_default();
+        let written_bytes = io
+            .lines()
+            .find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
+        Ok(Usage {
+            written_bytes,
+            ..usage.with_context(|| format!("usage of process {process}"))?
+        })
     }
 }
 
@@ -114,6 +127,7 @@ fn parse(stat: &str, status: &str, ticks_per_second: u64) -> Result<Usage> {
         rss_kib: kib("VmRSS"),
         rss_anon_kib: kib("RssAnon"),
         peak_rss_kib: kib("VmHWM"),
+        written_bytes: None,
     })
 }
 
@@ -147,6 +161,7 @@ mod tests {
             rss_kib: 800,
             rss_anon_kib: 700,
             peak_rss_kib: 900,
+            written_bytes: None,
         };
         let sum = usage.clone().plus(usage);
         assert_eq!(sum.cpu_seconds, 3.0);

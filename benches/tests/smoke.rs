@@ -181,3 +181,16 @@ fn a_guarded_child_ends_when_its_parent_is_killed() {
     stdout.read_to_string(&mut output).unwrap();
     assert_eq!(output, "up\n");
 }
+
+#[test]
+fn latency_delays_the_network_and_the_disk_of_both_servers() {
+    let runs = local_runs(
+        "latency --round-trip-ms=20 --sync-ms=10 --loads=writers:1 --rounds=1 --seconds=2",
+    );
+    assert_eq!(runs.len(), 2);
+    for run in runs {
+        // A lower bound, which a slow machine cannot violate.
+        let latency = run["outcome"]["latency"]["p50_us"].as_f64().unwrap();
+        assert!(latency >= 30_000.0, "{run}");
+    }
+}

@@ -310,8 +310,10 @@ const PEER_FORMAT: (&str, &str) = (
      VoteResponse { vote=1 Vote, is_granted=2 bool, last_log_id=3 LogId }
      TransferLeaderRequest { vote=1 Vote, transferee=2 uint64, last_log_id=3 LogId }
      TransferLeaderResponse { rejection_reason=1 string }
-     ReadIndexRequest { }
+     ReadIndexRequest { member_id=1 uint64, term=2 uint64 }
      ReadIndexResponse { index=1 uint64 }
+     TermRequest { }
+     TermResponse { term=1 uint64 }
      HealthRequest { }
      HealthResponse.PeerStatus { id=1 uint64, is_connected=2 bool, connected_for_ms=3 uint64, matched_index=4 uint64 }
      HealthResponse { last_index=1 uint64, peers=2 repeated HealthResponse.PeerStatus }

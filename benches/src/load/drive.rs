@@ -253,7 +253,7 @@ where
         .build()
         .context("starting a runtime")?;
     runtime.block_on(async {
-        let mut tasks = JoinSet::new();
+        let mut workers = Vec::new();
         let mut first = 0;
         for (connection, spec) in connection_specs.iter().enumerate() {
             if connection % threads == thread {
@@ -272,11 +272,15 @@ where
                     };
                     let task = worker(id, channel.clone(), control.clone());
                     let endpoint = spec.endpoint;
-                    tasks.spawn(async move { task.await.with_context(|| endpoint.url()) });
+                    let task = async move { task.await.with_context(|| endpoint.url()) };
+                    workers.push((worker_on_connection, task));
                 }
             }
             first += spec.workers;
         }
+        // At a fixed rate, the workers take turns in this order. Interleave them, so that the connections do too.
+        workers.sort_by_key(|(worker_on_connection, _)| *worker_on_connection);
+        let mut tasks: JoinSet<_> = workers.into_iter().map(|(_, task)| task).collect();
         let _ = connected.send(Ok(()));
         let finished = async {
             control.finished().await;

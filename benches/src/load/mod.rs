@@ -362,6 +362,8 @@ pub(crate) struct Outcome {
     pub(crate) latency: Latency,
     /// Server CPU time per operation, if the server's process IDs are known.
     pub(crate) server_cpu_us: Option<f64>,
+    /// Bytes that the servers wrote to storage per operation, if known.
+    pub(crate) server_written_bytes: Option<f64>,
     /// Resource usage at the end of the run, summed over all members.
     pub(crate) server: Option<Usage>,
     /// Load generator CPU time per operation.
@@ -520,6 +522,8 @@ pub(crate) fn outcome(
         .as_ref()
         .zip(after.server.as_ref())
         .map(|(from, to)| per_operation(from, to));
+    let written = |sample: &Sample| sample.server.as_ref()?.written_bytes;
+    let written = written(&before).zip(written(&after));
     Outcome {
         workload: plan.workload.name().to_owned(),
         connections: plan.connections,
@@ -531,6 +535,8 @@ pub(crate) fn outcome(
         per_second: operations as f64 / span.as_secs_f64(),
         latency,
         server_cpu_us,
+        server_written_bytes: written
+            .map(|(from, to)| to.saturating_sub(from) as f64 / operations.max(1) as f64),
         server: after.server,
         generator_cpu_us: per_operation(&before.generator, &after.generator),
         watch: None,

@@ -12,7 +12,7 @@ use anyhow::{Context, Error, Result};
 use baseline::{BEFORE, Baseline, NOW};
 use serde::Serialize;
 use serde_json::json;
-pub(crate) use table::{Layout, Measurement, Table, count, number, servers};
+pub(crate) use table::{Layout, Measurement, Summary, Table, count, number, servers};
 
 use crate::args::{Invocation, OUTPUT_HEADING};
 use crate::console;

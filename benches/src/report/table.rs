@@ -218,6 +218,14 @@ struct Row {
 }
 
 impl Table {
+    /// Inserts a column after the row names. `cell` returns its text for the row with the given name.
+    pub(crate) fn insert_column(&mut self, head: &str, cell: impl Fn(&str) -> String) {
+        self.head.insert(1, head.to_owned());
+        for row in &mut self.rows {
+            row.cells.insert(1, cell(&row.cells[0]));
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }

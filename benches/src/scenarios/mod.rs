@@ -7,6 +7,7 @@ pub(crate) mod failover;
 pub(crate) mod fanout;
 pub(crate) mod isolation;
 pub(crate) mod kubernetes;
+pub(crate) mod latency;
 pub(crate) mod load;
 pub(crate) mod operations;
 pub(crate) mod scale;

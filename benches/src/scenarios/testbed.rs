@@ -22,7 +22,7 @@ servers, it starts Holdfast and etcd on this machine, with empty data directorie
 /// Selects either an existing cluster or local servers.
 #[derive(clap::Args)]
 #[command(group = ArgGroup::new("local")
-    .args(["members", "tls", "servers", "holdfast", "data_dir"])
+    .args(["members", "tls", "servers", "holdfast", "data_dir", "topology", "round_trip_ms", "sync_ms"])
     .multiple(true)
     .conflicts_with_all(["ConnectionArgs", "SafetyArgs"]))]
 pub(super) struct TestbedArgs {

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use holdfast_proto::etcd::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, StatusRequest, StatusResponse,
 };
+use holdfast_testkit::delay::DelayProxy;
 use prost::Message;
 use tokio::runtime::{Builder, Runtime};
 
@@ -38,9 +39,11 @@ pub(crate) struct Cluster {
     dir: PathBuf,
     /// Flags of every member.
     flags: Vec<String>,
-    /// The peer address of each member.
+    /// The advertised peer address of each member.
     peers: Vec<SocketAddr>,
     members: Vec<Server>,
+    /// Listens on the advertised peer addresses, if the network is delayed.
+    proxy: Option<DelayProxy>,
     runtime: Runtime,
 }
 
@@ -64,6 +67,7 @@ impl Start for Cluster {
             flags: flags.to_vec(),
             peers: peers.to_vec(),
             members: Vec::new(),
+            proxy: spec.delays.proxy()?,
             runtime: Builder::new_current_thread().enable_all().build()?,
         };
         for (client, peer) in clients.iter().zip(peers) {
@@ -92,7 +96,12 @@ impl Cluster {
         arguments.extend(extra_flags);
         arguments.extend_from_slice(&self.flags);
         let dir = self.dir.join(name);
-        let member = Server::spawn(&self.spec, &dir, [client, peer], arguments)?;
+        let mut listen_peer = peer;
+        if let Some(proxy) = &self.proxy {
+            [listen_peer] = free_addresses()?;
+            proxy.forward(peer, listen_peer)?;
+        }
+        let member = Server::spawn(&self.spec, &dir, [client, listen_peer], arguments)?;
         self.members.push(member);
         Ok(())
     }

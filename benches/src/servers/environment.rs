@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use holdfast_testkit::delay::Delays;
 use serde::Serialize;
 
 /// The machine, the server versions and the date.
@@ -27,6 +28,7 @@ pub(crate) struct Environment {
     pub(crate) date: String,
     /// Whether clients used mutual TLS.
     pub(crate) has_tls: bool,
+    pub(crate) delays: Delays,
 }
 
 impl Environment {
@@ -56,6 +58,7 @@ impl Environment {
             servers,
             date: output(Path::new("date"), "+%F %R %Z"),
             has_tls: false,
+            delays: Delays::default(),
         }
     }
 
@@ -80,10 +83,15 @@ impl Environment {
             servers,
             date,
             has_tls,
+            delays,
         } = self;
         let tls = match has_tls {
             true => " Clients used mutual TLS 1.3 (AES-128-GCM, ECDSA P-256).",
             false => "",
+        };
+        let delays = match *delays == Delays::default() {
+            true => String::new(),
+            false => format!(" Added delays: {delays}."),
         };
         let disk = match file_system.as_str() {
             "" => String::new(),
@@ -91,7 +99,7 @@ impl Environment {
         };
         format!(
             "{date}; {cpu}, {cores} cores, {memory_mib} MiB, Linux {kernel},{disk} load average at the start \
-             {load_average}. {}.{tls}",
+             {load_average}. {}.{tls}{delays}",
             servers.join("; ")
         )
     }

@@ -7,6 +7,7 @@ pub(crate) mod guard;
 pub(crate) mod program;
 mod server;
 pub(crate) mod tools;
+mod topology;
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,9 +17,12 @@ use anyhow::{Context, Result};
 pub(crate) use certificates::Certificates;
 pub(crate) use cluster::{Cluster, MEMBERS, member_count};
 pub(crate) use environment::Environment;
+use holdfast_testkit::delay::Delays;
 pub(crate) use program::ChildProcess;
 use rustix::process::{Pid, test_kill_process};
 pub(crate) use server::{SERVER_TIMEOUT, Server, ServerKind, free_addresses};
+use topology::DelayArgs;
+pub(crate) use topology::Topology;
 
 use crate::args::{SERVERS_HEADING, reject_if};
 use crate::console::note;
@@ -57,6 +61,8 @@ pub(crate) struct LocalServersArgs {
     servers: Vec<ServerKind>,
     #[command(flatten)]
     pub(crate) server: ServerArgs,
+    #[command(flatten)]
+    delays: DelayArgs,
 }
 
 /// How to start a server, standalone or as a cluster member.
@@ -66,6 +72,7 @@ pub(crate) struct ServerSpec {
     pub(crate) binary: PathBuf,
     /// If set, clients use mutual TLS. Peer traffic is always plaintext.
     certificates: Option<Certificates>,
+    delays: Delays,
 }
 
 /// A server or cluster that can be started from a [`ServerSpec`].
@@ -84,6 +91,7 @@ impl ServerSpec {
             kind,
             binary: kind.binary(args)?,
             certificates: None,
+            delays: Delays::default(),
         })
     }
 
@@ -141,15 +149,30 @@ impl LocalServers {
         kinds: &[ServerKind],
         has_tls: bool,
     ) -> Result<LocalServers> {
+        LocalServers::with_topology(args, kinds, has_tls, Topology::Loopback)
+    }
+
+    /// Like [`LocalServers::new`], with a different default for `--topology`.
+    pub(crate) fn with_topology(
+        args: &LocalServersArgs,
+        kinds: &[ServerKind],
+        has_tls: bool,
+        default: Topology,
+    ) -> Result<LocalServers> {
+        let delays = args.delays.resolve(default)?;
         let is_selected =
             |kind: &ServerKind| args.servers.is_empty() || args.servers.contains(kind);
         args.server.check(is_selected(&ServerKind::Holdfast))?;
         let mut servers = Vec::new();
         for kind in kinds.iter().copied().filter(is_selected) {
-            servers.push(ServerSpec::new(kind, &args.server)?);
+            servers.push(ServerSpec {
+                delays,
+                ..ServerSpec::new(kind, &args.server)?
+            });
         }
         let dir = RunDir::new(&args.server)?;
         let mut environment = Environment::now(&dir.path, servers.iter().map(|spec| &spec.binary));
+        environment.delays = delays;
         if has_tls {
             let certificates = Certificates::generate(&dir.path)?;
             servers = servers

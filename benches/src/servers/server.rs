@@ -252,7 +252,9 @@ fn spawn(
     [client, peer]: [SocketAddr; 2],
     arguments: &[String],
 ) -> Result<ChildProcess> {
-    let mut command = program::command(&spec.binary)?;
+    let command_line = spec.delays.command_line(&spec.binary);
+    let mut command = program::command(command_line[0].as_ref())?;
+    command.args(&command_line[1..]);
     let client_url = spec.endpoint(client).url();
     command.arg("--data-dir").arg(dir.join("data"));
     command.arg(format!("--listen-client-urls={client_url}"));

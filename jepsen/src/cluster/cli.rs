@@ -10,6 +10,7 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, bail, ensure};
+use holdfast_testkit::delay::Delays;
 
 use super::config::RunConfig;
 use super::history::read_json;
@@ -44,6 +45,8 @@ options:
                        servers than holdfast)
   --server-flag=FLAG   an extra flag for the servers; may be repeated
   --network netns|none a separate network for each member, or all on 127.0.0.1 (netns if run as root)
+  --round-trip-ms N    add this round trip between members (0)
+  --sync-ms N          add this time to each fsync and fdatasync (0)
   --out DIR            the output directory (target/jepsen/<system>-<seed>)
 
 It exits with 1 if a guarantee was violated, a fault was not injected, or too few operations succeeded.";
@@ -55,7 +58,7 @@ struct Args {
     paths: Vec<PathBuf>,
 }
 
-const OPTIONS: [&str; 18] = [
+const OPTIONS: [&str; 20] = [
     "checker",
     "binary",
     "nodes",
@@ -70,6 +73,8 @@ const OPTIONS: [&str; 18] = [
     "converge-ms",
     "server-flag",
     "network",
+    "round-trip-ms",
+    "sync-ms",
     "out",
     "workload",
     "faults",
@@ -134,6 +139,13 @@ impl Args {
         self.set("timeout-ms", &mut config.timeout_ms)?;
         self.set("election-timeout-ms", &mut config.election_timeout_ms)?;
         self.set("converge-ms", &mut config.converge_ms)?;
+        self.set("round-trip-ms", &mut config.delays.round_trip_ms)?;
+        self.set("sync-ms", &mut config.delays.sync_ms)?;
+        let delays = [config.delays.round_trip_ms, config.delays.sync_ms];
+        ensure!(
+            delays.iter().all(|delay| Delays::RANGE.contains(delay)),
+            "--round-trip-ms and --sync-ms must be 0 to 1000"
+        );
         self.set("workload", &mut config.workload)?;
         config
             .workload
@@ -320,6 +332,7 @@ fn list(args: &Args) -> anyhow::Result<bool> {
         binary,
         members,
         has_network: super::network::unsupported_reason().is_none(),
+        is_traced: false,
     };
     println!("workloads");
     for (name, _) in workload::KINDS {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use holdfast_testkit::delay::Delays;
 use serde::{Deserialize, Serialize};
 
 use super::members::version;
@@ -42,6 +43,9 @@ pub struct RunConfig {
     pub converge_ms: u64,
     /// Whether each member has its own network namespace.
     pub has_network: bool,
+    /// The delays of the network and the disks, throughout the run.
+    #[serde(default)]
+    pub delays: Delays,
     /// Extra flags for the servers.
     pub flags: Vec<String>,
     /// Start of the run, in seconds since the Unix epoch.
@@ -70,6 +74,7 @@ impl RunConfig {
             election_timeout_ms: if is_holdfast(binary) { 700 } else { 1_000 },
             converge_ms: if is_holdfast(binary) { 5_000 } else { 15_000 },
             has_network: super::network::unsupported_reason().is_none(),
+            delays: Delays::default(),
             flags: Vec::new(),
             started,
             kernel: kernel(),
@@ -86,6 +91,7 @@ impl RunConfig {
             binary: &self.binary,
             members: self.nodes,
             has_network: self.has_network,
+            is_traced: self.delays.sync_ms > 0.0,
         }
     }
 

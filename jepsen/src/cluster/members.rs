@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 
+use holdfast_testkit::delay::Delays;
+
 use super::mount::Disk;
 use super::nemesis::{self, Kind};
 use super::network::Network;
@@ -31,6 +33,7 @@ pub(crate) struct ClusterSpec {
     pub(crate) has_network: bool,
     /// Whether each member has its own file system.
     pub(crate) has_disks: bool,
+    pub(crate) delays: Delays,
     pub(crate) flags: Vec<String>,
     /// The client request timeout.
     pub(crate) timeout: Duration,
@@ -94,13 +97,14 @@ impl Cluster {
                 namespace: network.as_ref().map(|network| network.namespace(index)),
                 client_url,
                 peer_url,
+                delays: spec.delays,
                 flags: spec.flags.clone(),
             };
             nodes.push(Node::new(
                 index,
                 setup,
                 Arc::clone(&world.incarnations[index]),
-            ));
+            )?);
         }
         let mut cluster = Cluster {
             nodes,
@@ -280,6 +284,7 @@ mod tests {
             members: 1,
             spares: 0,
             has_network: false,
+            delays: Delays::default(),
             has_disks: false,
             flags: Vec::new(),
             timeout: Duration::from_secs(1),

@@ -2,6 +2,8 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom};
+use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -10,7 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use holdfast_testkit::delay::{DelayProxy, Delays};
 use rustix::process::{Pid, Signal, kill_process};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// How much of the log to show after a failure.
 const LOG_TAIL_BYTES: u64 = 4 << 10;
@@ -30,6 +34,7 @@ pub(crate) struct Setup {
     pub(crate) namespace: Option<String>,
     pub(crate) client_url: String,
     pub(crate) peer_url: String,
+    pub(crate) delays: Delays,
     /// Extra flags, the same for all members.
     pub(crate) flags: Vec<String>,
     /// Environment variables.
@@ -46,6 +51,8 @@ pub(crate) struct Node {
     /// The number of starts. Clients record it with each operation.
     incarnations: Arc<AtomicU64>,
     child: Option<Child>,
+    /// If the network is delayed: the proxy at the peer URL, and the address at which the member listens instead.
+    proxy: Option<(DelayProxy, SocketAddr)>,
 }
 
 /// The cluster bootstrap flags of a member.
@@ -57,14 +64,38 @@ pub(crate) struct Membership {
     pub(crate) state: &'static str,
 }
 
+impl Setup {
+    /// Starts a proxy at the peer URL, if the network is delayed. It is behind the bridge, so partitions still apply.
+    fn start_proxy(&self) -> anyhow::Result<Option<(DelayProxy, SocketAddr)>> {
+        if let Some(namespace) = &self.namespace {
+            let file = File::open(format!("/run/netns/{namespace}"))?;
+            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))?;
+        }
+        let Some(proxy) = self.delays.proxy()? else {
+            return Ok(None);
+        };
+        let target = SocketAddr::from(([127, 0, 0, 1], holdfast_testkit::free_ports(1)?));
+        proxy.forward(self.peer_url.trim_start_matches("http://").parse()?, target)?;
+        Ok(Some((proxy, target)))
+    }
+}
+
 impl Node {
-    pub(crate) fn new(index: usize, setup: Setup, incarnations: Arc<AtomicU64>) -> Node {
-        Node {
+    pub(crate) fn new(
+        index: usize,
+        setup: Setup,
+        incarnations: Arc<AtomicU64>,
+    ) -> anyhow::Result<Node> {
+        // On its own thread, because it enters the member's network namespace.
+        let proxy = std::thread::scope(|scope| scope.spawn(|| setup.start_proxy()).join());
+        let proxy = proxy.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok(Node {
             index,
             setup,
             incarnations,
             child: None,
-        }
+            proxy: proxy.context("cannot start the peer proxy")?,
+        })
     }
 
     pub(crate) fn name(&self) -> String {
@@ -83,25 +114,25 @@ impl Node {
             .create(true)
             .append(true)
             .open(self.log_path())?;
-        let mut command = match &setup.namespace {
+        let mut command_line = setup.delays.command_line(&setup.binary);
+        if let Some(namespace) = &setup.namespace {
             // Not `ip netns exec`: it also creates a mount namespace, which would keep a shut-down file system busy.
-            Some(namespace) => {
-                let mut command = Command::new("nsenter");
-                command
-                    .arg(format!("--net=/run/netns/{namespace}"))
-                    .arg("--")
-                    .arg(&setup.binary);
-                command
-            }
-            None => Command::new(&setup.binary),
+            let nsenter = ["nsenter", &format!("--net=/run/netns/{namespace}"), "--"];
+            command_line.splice(..0, nsenter.map(Into::into));
+        }
+        let listen_peer_url = match &self.proxy {
+            Some((_, target)) => format!("http://{target}"),
+            None => setup.peer_url.clone(),
         };
+        let mut command = Command::new(&command_line[0]);
         command
+            .args(&command_line[1..])
             .args(["--name", &name(self.index)])
             .arg("--data-dir")
             .arg(&setup.data_dir)
             .args(["--listen-client-urls", &setup.client_url])
             .args(["--advertise-client-urls", &setup.client_url])
-            .args(["--listen-peer-urls", &setup.peer_url])
+            .args(["--listen-peer-urls", &listen_peer_url])
             .args(["--initial-advertise-peer-urls", &setup.peer_url])
             .args(["--initial-cluster", &membership.initial_cluster])
             .args(["--initial-cluster-state", membership.state])
@@ -237,6 +268,8 @@ impl Node {
         let after = stat.rsplit_once(") ").map(|(_, after)| after);
         after
             .and_then(|after| after.chars().next())
+            // A stopped process that is traced has a lowercase state.
+            .map(|state| if state == 't' { 'T' } else { state })
             .context("/proc/<pid>/stat has an unexpected format")
     }
 

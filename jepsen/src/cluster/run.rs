@@ -171,6 +171,7 @@ pub(super) async fn start_cluster(
         has_disks: kinds
             .iter()
             .any(|kind| kind.requires.contains(&Requirement::Disk)),
+        delays: config.delays,
         flags: [flags, config.flags.clone()].concat(),
         timeout: Duration::from_millis(config.timeout_ms),
     };

@@ -30,7 +30,7 @@
 //! hold the same state, and leases that are not renewed must have expired.
 //!
 //! `faults` generates the faults, `nemesis` injects them, `lifecycle` manages the members' processes, and `recovery`
-//! runs the final phase. `data_loss`, `stale_leader` and `membership` are separate scenarios.
+//! runs the final phase. `data_loss`, `latency`, `stale_leader` and `membership` are separate scenarios.
 //!
 //! A run is a function of its [`Plan`]: equal plans produce equal [`Report`]s, including the trace. The tests are in
 //! `jepsen/tests/simulation/multi_node.rs`.
@@ -38,6 +38,7 @@
 pub mod data_loss;
 mod faults;
 mod invariants;
+pub mod latency;
 mod leases;
 mod lifecycle;
 pub mod membership;

@@ -141,7 +141,7 @@ impl World {
     }
 
     /// Spawns a client task on a member.
-    fn spawn_client<F>(
+    pub(super) fn spawn_client<F>(
         &self,
         host: usize,
         request: impl FnOnce(Node, RequestContext, Arc<leases::Leases>) -> F,

@@ -3,6 +3,7 @@
 
 pub mod certificates;
 mod cluster;
+pub mod delay;
 pub mod disk;
 pub mod fault;
 pub mod fuzz;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use holdfast_jepsen::checker::Violation;
+use holdfast_jepsen::multi_node::latency::{self, Request};
 use holdfast_jepsen::multi_node::{
     Plan, Report, membership, run, run_slow, run_with_rejections, stale_leader,
 };
@@ -151,6 +152,32 @@ fn a_slow_network_causes_no_election() {
 fn ten_minutes_of_a_slow_network_cause_no_election() {
     // The checkers take quadratic time in the length of a run.
     run_with_slow_network(Duration::from_secs(600));
+}
+
+#[test]
+fn a_request_never_waits_for_the_round_trip_of_an_earlier_one() {
+    let plan = Plan {
+        seed: seed(),
+        verbose: false,
+    };
+    for (members, request, expected) in [
+        (3, Request::Write, [1.0, 2.0]),
+        (3, Request::Read, [1.0, 1.0]),
+        (3, Request::KeepAlive, [1.0, 2.0]),
+        // A follower and the leader are not a quorum of five.
+        (5, Request::Read, [1.0, 2.0]),
+    ] {
+        let found = latency::round_trips(plan, members, request);
+        let found = found.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
+        // Waiting for an earlier request would add half a round trip or more.
+        for (found, expected) in found.into_iter().zip(expected) {
+            assert!(
+                (expected..expected + 0.4).contains(&found),
+                "SEED={}: {request:?} with {members} members takes {found} round trips, not {expected}",
+                plan.seed
+            );
+        }
+    }
 }
 
 #[test]

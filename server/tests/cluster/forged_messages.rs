@@ -13,8 +13,8 @@ use holdfast_proto::peer::peer_client::PeerClient;
 use holdfast_proto::peer::snapshot_request::{Begin, Chunk, EndFile, Part};
 use holdfast_proto::peer::{
     AppendRequest, Entry, ForwardRequest, HandshakeRequest, HashRequest, HealthRequest,
-    LeasesRequest, LogId, PeerProgress, ReadIndexRequest, SnapshotRequest, TransferLeaderRequest,
-    Vote, VoteRequest,
+    LeasesRequest, LogId, PeerProgress, ReadIndexRequest, SnapshotRequest, TermRequest,
+    TransferLeaderRequest, Vote, VoteRequest,
 };
 use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use prost::Message as _;
@@ -227,7 +227,7 @@ impl Forger {
                 }
             }};
         }
-        match self.rng.random_range(0..13) {
+        match self.rng.random_range(0..14) {
             0..3 => stream!(append, self.several(Self::append)),
             3..5 => unary!(
                 vote,
@@ -246,7 +246,13 @@ impl Forger {
                     last_log_id: self.maybe(Self::id),
                 }
             ),
-            6 => unary!(read_index, ReadIndexRequest {}),
+            6 => unary!(
+                read_index,
+                ReadIndexRequest {
+                    member_id: self.member(),
+                    term: self.number()
+                }
+            ),
             7 => unary!(health, HealthRequest {}),
             8 => unary!(
                 leases,
@@ -270,6 +276,7 @@ impl Forger {
                     applied: self.maybe(Self::id),
                 }
             ),
+            12 => unary!(term, TermRequest {}),
             _ => unary!(
                 hash,
                 HashRequest {

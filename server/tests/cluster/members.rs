@@ -537,7 +537,7 @@ async fn an_unknown_peer_is_rejected_and_logged_once() {
     let mut cluster = Cluster::new(3).started();
     let header = cluster.status(0).await;
     let request = |cluster_id: u64| {
-        let mut request = tonic::Request::new(ReadIndexRequest {});
+        let mut request = tonic::Request::new(ReadIndexRequest::default());
         let ids = [
             ("holdfast-cluster", cluster_id),
             ("holdfast-from", 0xdead),

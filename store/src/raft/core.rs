@@ -13,14 +13,14 @@ use holdfast_proto::peer::ForwardRequest;
 use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_state::{CommandResult, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 
 use super::connectivity::Connectivity;
 use super::health::PeerConnections;
 use super::lease::KeepAliveQueue;
 use super::log_pins::LogPins;
 use super::proposer::{ProposalQueue, Waiter};
-use super::read_index::ReadQueue;
+use super::read_queue::ReadQueue;
 use crate::auth::Sessions;
 use crate::lease::Lessor;
 use crate::metrics::Metrics;
@@ -58,10 +58,8 @@ pub(crate) struct Core {
     /// The last applied log ID, and the membership at that entry.
     applied: Mutex<(Option<LogId>, StoredMembership)>,
     applied_index: AtomicU64,
-    /// Wakes the read index loop when `applied_index` advances.
-    pub(crate) applied_waker: AtomicWaker,
-    /// Wakes the read index loop when the leader changes or is lost.
-    pub(super) leader_waker: AtomicWaker,
+    /// Notified when the leader changes or is lost.
+    pub(super) leader_changed: Notify,
     /// Wakes apply when the WAL has synced more entries.
     pub(crate) synced_waker: AtomicWaker,
     term: Arc<AtomicU64>,
@@ -124,6 +122,9 @@ pub(crate) struct CoreParts {
 
 impl Core {
     pub(crate) fn new(parts: CoreParts) -> Arc<Self> {
+        let applied_index = parts.applied.0.map_or(0, |id| id.index);
+        let reads = ReadQueue::default();
+        reads.set_applied(applied_index);
         Arc::new(Self {
             cluster_id: parts.cluster_id,
             member_id: parts.member_id,
@@ -143,16 +144,15 @@ impl Core {
             metrics: parts.metrics,
             write_gate: parts.write_gate,
             proposals: ProposalQueue::default(),
-            reads: ReadQueue::default(),
+            reads,
             lessor: Lessor::new(parts.election_timeout),
             renewals: KeepAliveQueue::default(),
             sessions: Sessions::default(),
             gc: GcHandle::default(),
             pending: Mutex::default(),
-            applied_index: AtomicU64::new(parts.applied.0.map_or(0, |id| id.index)),
+            applied_index: AtomicU64::new(applied_index),
             applied: Mutex::new(parts.applied),
-            applied_waker: AtomicWaker::new(),
-            leader_waker: AtomicWaker::new(),
+            leader_changed: Notify::new(),
             synced_waker: AtomicWaker::new(),
             term: parts.term,
             leader: AtomicU64::new(0),
@@ -285,7 +285,7 @@ impl Core {
             self.record_leader_contact();
         }
         if before != leader.unwrap_or(0) {
-            self.leader_waker.wake();
+            self.leader_changed.notify_waiters();
         }
     }
 
@@ -310,9 +310,9 @@ impl Core {
                 current.1 = membership.clone();
             }
         }
-        self.applied_index
-            .store(applied.map_or(0, |id| id.index), Ordering::Release);
-        self.applied_waker.wake();
+        let index = applied.map_or(0, |id| id.index);
+        self.applied_index.store(index, Ordering::Release);
+        self.reads.set_applied(index);
     }
 
     /// Registers the waiters for an entry's commands, whose sequence numbers start at `first`.
@@ -334,9 +334,6 @@ impl Core {
 
     fn take_pending(&self, first: u64) -> Option<Pending> {
         let pending = self.pending.lock().remove(&first)?;
-        if pending.committed.is_some() {
-            self.proposals.applied();
-        }
         self.proposals.entry_completed(pending.waiters.len());
         Some(pending)
     }
@@ -344,11 +341,8 @@ impl Core {
     /// Records the time at which an entry was committed.
     pub(crate) fn committed(&self, first: u64) {
         let now = self.clock.now();
-        if let Some(pending) = self.pending.lock().get_mut(&first)
-            && pending.committed.is_none()
-        {
-            pending.committed = Some(now);
-            self.proposals.applying();
+        if let Some(pending) = self.pending.lock().get_mut(&first) {
+            pending.committed.get_or_insert(now);
         }
     }
 
@@ -429,8 +423,6 @@ impl Core {
         self.proposals.close(error);
         self.reads.close(error);
         self.renewals.close(error);
-        // This also ends a read round that is waiting for apply.
-        self.applied_waker.wake();
     }
 
     /// Fails the requests whose deadline has passed. Their commands may still be applied.
@@ -456,8 +448,6 @@ impl Core {
         replies.send();
         self.proposals.expire(now);
         self.reads.expire(now);
-        // This ends a read round that has no waiters left.
-        self.applied_waker.wake();
     }
 
     /// Returns the number of commands that await a response.

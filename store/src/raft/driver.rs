@@ -120,7 +120,6 @@ pub(super) async fn run_maintenance<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             return;
         }
         driver.core.expire();
-        driver.core.proposals.release_stalled();
         driver.check_leader_contact();
         driver.transfer_if_disk_unhealthy();
         driver.check_members(&mut reported_version, &mut dropped_since);

@@ -1,9 +1,9 @@
 //! Forwards this member's proposals to the leader, over one ordered stream per leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::{self, Either};
 use futures_util::{StreamExt as _, stream};
 use holdfast_net::BoxFuture;
@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Core;
+use super::proposer::Inflight;
 use crate::transport::{PeerError, ResponseStream, Transport};
 use crate::types::NodeError;
 
@@ -37,33 +38,31 @@ struct OpenStream {
 /// The batches of a stream that await a response. They are failed when the stream ends for any reason.
 struct PendingBatches {
     core: Arc<Core>,
-    /// The sequence number of each batch's first command, or `None` once the stream has ended.
-    sequences: Mutex<Option<Vec<u64>>>,
+    /// The batches by the sequence number of their first command, or `None` once the stream has ended.
+    batches: Mutex<Option<BTreeMap<u64, Inflight>>>,
 }
 
 impl PendingBatches {
-    /// Registers a batch before it is sent. Returns false if the stream has ended.
-    fn register(&self, first: u64) -> bool {
-        let mut sequences = self.sequences.lock();
-        match &mut *sequences {
-            Some(sequences) => {
-                sequences.push(first);
-                true
-            }
-            None => false,
+    /// Registers a batch before it is sent. Returns it if the stream has ended.
+    fn register(&self, first: u64, inflight: Inflight) -> Option<Inflight> {
+        match &mut *self.batches.lock() {
+            Some(batches) => batches.insert(first, inflight),
+            None => Some(inflight),
         }
     }
 
+    fn is_empty(&self) -> bool {
+        self.batches.lock().as_ref().is_none_or(BTreeMap::is_empty)
+    }
+
     fn complete(&self, first: u64, outcome: Outcome) {
-        {
-            let mut sequences = self.sequences.lock();
-            let Some(sequences) = &mut *sequences else {
-                return;
-            };
-            let Some(position) = sequences.iter().position(|&sequence| sequence == first) else {
-                return;
-            };
-            sequences.remove(position);
+        let inflight = self
+            .batches
+            .lock()
+            .as_mut()
+            .and_then(|batches| batches.remove(&first));
+        if inflight.is_none() {
+            return;
         }
         let error = match outcome {
             // The apply worker sends the responses.
@@ -77,14 +76,12 @@ impl PendingBatches {
             None => self.core.committed(first),
             Some(error) => self.core.fail(first, &error),
         }
-        self.core.proposals.release_inflight();
     }
 
     fn end(&self, error: &NodeError) {
-        let sequences = self.sequences.lock().take();
-        for first in sequences.into_iter().flatten() {
+        let batches = self.batches.lock().take();
+        for first in batches.unwrap_or_default().into_keys() {
             self.core.fail(first, error);
-            self.core.proposals.release_inflight();
         }
     }
 }
@@ -104,27 +101,19 @@ impl Forwarder {
         }
     }
 
-    /// Sends a batch, whose sequence numbers start at `first`, to the leader. The batch counts as in flight.
+    /// Sends a batch to the leader. Its ID is the sequence number of its first command.
     pub(super) fn send<R: AsyncRuntime>(
         &mut self,
         leader: u64,
-        first: u64,
-        commands: Bytes,
-        count: u64,
+        request: ForwardRequest,
+        inflight: Inflight,
     ) {
-        let request = ForwardRequest {
-            id: first,
-            commands,
-            count,
+        let unregistered = match self.stream.as_ref().filter(|open| open.leader == leader) {
+            Some(open) => open.pending.register(request.id, inflight),
+            None => Some(inflight),
         };
-        let is_usable = self
-            .stream
-            .as_ref()
-            .is_some_and(|open| open.leader == leader && open.pending.register(first));
-        if !is_usable {
-            let open = self.open::<R>(leader);
-            open.pending.register(first);
-            self.stream = Some(open);
+        if let Some(inflight) = unregistered {
+            self.stream = Some(self.open::<R>(leader, BTreeMap::from([(request.id, inflight)])));
         }
         if let Some(open) = &self.stream {
             // If the stream has just ended, this batch is failed with the other pending ones.
@@ -132,11 +121,11 @@ impl Forwarder {
         }
     }
 
-    fn open<R: AsyncRuntime>(&self, leader: u64) -> OpenStream {
+    fn open<R: AsyncRuntime>(&self, leader: u64, batches: BTreeMap<u64, Inflight>) -> OpenStream {
         let (sender, mut receiver) = mpsc::unbounded_channel::<ForwardRequest>();
         let pending = Arc::new(PendingBatches {
             core: self.core.clone(),
-            sequences: Mutex::new(Some(Vec::new())),
+            batches: Mutex::new(Some(batches)),
         });
         let requests = stream::poll_fn(move |context| receiver.poll_recv(context));
         let peer_client = self.transport.peer_client(leader, "forward");
@@ -144,13 +133,7 @@ impl Forwarder {
         drop(R::spawn(async move {
             let opened = peer_client.forward(Box::pin(requests));
             let error = receive_responses::<R>(&core, leader, opened, &task_pending).await;
-            if error == NodeError::LeaderChanged
-                && task_pending
-                    .sequences
-                    .lock()
-                    .as_ref()
-                    .is_some_and(|sequences| !sequences.is_empty())
-            {
+            if error == NodeError::LeaderChanged && !task_pending.is_empty() {
                 core.connectivity.forward_failed(leader);
             }
             task_pending.end(&error);

@@ -11,14 +11,16 @@ use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
     LeasesResponse, LogId, PeerProgress, ReadIndexRequest, ReadIndexResponse, SnapshotRequest,
-    SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, Vote, VoteRequest,
-    VoteResponse,
+    SnapshotResponse, TermRequest, TermResponse, TransferLeaderRequest, TransferLeaderResponse,
+    Vote, VoteRequest, VoteResponse,
 };
 use holdfast_state::wal::Wal;
+use openraft::AsyncRuntime;
 use openraft::raft::StreamAppendError;
-use openraft::{AsyncRuntime, ReadPolicy};
 use tokio::sync::mpsc;
 
+use super::proposer::MAX_OPEN_ENTRIES;
+use super::read_index::ReadIndex;
 use super::snapshot_receiver::PartialSnapshot;
 use super::{
     Core, RaftOf, corruption_check, divergence, health, lease, membership, snapshot_receiver, wire,
@@ -27,14 +29,12 @@ use crate::transport::authorization::MembershipStatus;
 use crate::transport::handshake::{Handshaker, LocalMember, unsupported_feature_level};
 use crate::transport::{Peer, PeerError, RequestStream, ResponseStream};
 
-/// The maximum number of forwarded batches in flight for one peer.
-const MAX_CONCURRENT_FORWARDS: usize = 16;
-
 /// The local implementation of [`Peer`].
 pub(super) struct LocalPeer<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
     pub(super) wal: Wal,
+    pub(super) read_index: Arc<ReadIndex<R>>,
     pub(super) partial_snapshot: PartialSnapshot,
     pub(super) handshaker: Arc<Handshaker>,
 }
@@ -322,17 +322,22 @@ impl<R: AsyncRuntime> Peer for LocalPeer<R> {
         })
     }
 
-    fn read_index(&self, _: ReadIndexRequest) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
-        let raft = self.raft.clone();
+    fn read_index(
+        &self,
+        request: ReadIndexRequest,
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
+        let read_index = self.read_index.clone();
         Box::pin(async move {
-            let linearizer = raft
-                .get_read_linearizer(ReadPolicy::ReadIndex)
-                .await
-                .map_err(rejected)?;
-            Ok(ReadIndexResponse {
-                index: linearizer.read_log_id().index(),
-            })
+            let index = read_index.confirm(Some(request)).await.map_err(rejected)?;
+            Ok(ReadIndexResponse { index })
         })
+    }
+
+    fn term(&self, _: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
+        let response = ensure_running(&self.core).map(|()| TermResponse {
+            term: current_term(&self.wal),
+        });
+        std::future::ready(response).boxed()
     }
 
     fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
@@ -379,7 +384,7 @@ impl<R: AsyncRuntime> Peer for LocalPeer<R> {
                     })
                 }
             })
-            .buffered(MAX_CONCURRENT_FORWARDS);
+            .buffered(MAX_OPEN_ENTRIES);
         std::future::ready(Ok(Box::pin(responses) as ResponseStream<_>)).boxed()
     }
 

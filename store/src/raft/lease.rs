@@ -1,8 +1,8 @@
 //! The lease loops of a running node: keep-alives, TTL queries, and expiry on the leader.
 //!
-//! Concurrent keep-alives share a round, as reads do. The leader first renews the leases and then confirms its
-//! leadership. So no other leader can have expired them earlier, and a later leader gives each its full TTL again. The
-//! response reflects the state after the confirmation. Followers forward their rounds to the leader.
+//! Queued keep-alives share a round, and rounds are pipelined, as for reads. The leader first renews the leases and then
+//! confirms its leadership. So no other leader can have expired them earlier, and a later leader gives each its full
+//! TTL again. The response reflects the state after the confirmation. Followers forward their rounds to the leader.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use holdfast_proto::etcd::etcdserverpb::LeaseCheckpoint;
 use holdfast_proto::peer::{LeasesRequest, LeasesResponse, leases_response};
 use holdfast_state::mutant;
 use openraft::AsyncRuntime;
+use tokio::sync::Semaphore;
 
 use super::Core;
 use super::batch_queue::{BatchQueue, MAX_QUEUED};
@@ -38,6 +39,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// How long a follower waits for the leader's response before it retries.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The maximum number of keep-alive rounds in flight. Further keep-alives share the next one.
+const MAX_ROUNDS: usize = 32;
 
 /// The maximum number of leases in one keep-alive round.
 const MAX_LEASES_PER_ROUND: usize = 10_000;
@@ -140,25 +144,36 @@ fn respond(requests: Vec<KeepAlive>, outcome: &Outcome) {
 
 /// Runs keep-alive rounds until the node stops.
 pub(super) async fn run<R: AsyncRuntime>(core: Arc<Core>, transport: Arc<dyn Transport>) {
-    while let Some(requests) = core.renewals.next().await {
-        let ids: Vec<i64> = requests
-            .iter()
-            .flat_map(|request| &request.ids)
-            .copied()
-            .collect();
-        match renew::<R>(&core, &*transport, &ids).await {
-            Err(error) if error != NodeError::Stopped => {
-                // Requeue, so that the next round includes newer requests and extends their deadlines too.
-                let now = core.clock.now();
-                let (timed_out, rest) = requests
-                    .into_iter()
-                    .partition(|request| request.deadline <= now);
-                respond(timed_out, &Err(error));
-                core.renewals.requeue(rest);
-                R::sleep(RETRY_DELAY).await;
-            }
-            outcome => respond(requests, &outcome),
+    let rounds = Arc::new(Semaphore::new(MAX_ROUNDS));
+    while let Ok(permit) = rounds.clone().acquire_owned().await
+        && let Some(requests) = core.renewals.next().await
+    {
+        let (core, transport) = (core.clone(), transport.clone());
+        drop(R::spawn(async move {
+            run_round::<R>(&core, &*transport, requests).await;
+            drop(permit);
+        }));
+    }
+}
+
+async fn run_round<R: AsyncRuntime>(
+    core: &Core,
+    transport: &dyn Transport,
+    requests: Vec<KeepAlive>,
+) {
+    let ids = requests.iter().flat_map(|request| &request.ids);
+    let ids: Vec<i64> = ids.copied().collect();
+    match renew::<R>(core, transport, &ids).await {
+        Err(error) if error != NodeError::Stopped => {
+            let now = core.clock.now();
+            let (timed_out, rest) = requests
+                .into_iter()
+                .partition(|request| request.deadline <= now);
+            respond(timed_out, &Err(error));
+            R::sleep(RETRY_DELAY).await;
+            core.renewals.requeue(rest);
         }
+        outcome => respond(requests, &outcome),
     }
 }
 

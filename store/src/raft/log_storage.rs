@@ -205,7 +205,10 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         let core = self.core.clone();
         let done = move |result: io::Result<()>| {
             match (&core, &result) {
-                (Some(core), Ok(())) => core.synced_waker.wake(),
+                (Some(core), Ok(())) => {
+                    core.synced_waker.wake();
+                    core.proposals.entry_synced();
+                }
                 (Some(core), Err(error)) => core.stop_on_log_error(error),
                 (None, _) => {}
             }

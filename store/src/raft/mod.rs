@@ -3,11 +3,10 @@
 //! - `node`: the interface for the layers above. `core`: the shared state. `start`, `thread`, `error`: startup.
 //! - `types`: openraft's type configuration, and conversions.
 //! - `log_storage`, `state_machine`: openraft's storage traits.
-//! - `proposer`, `read_index`: batch writes and reads, each in a `batch_queue`. `forward`: forwards writes to the
-//!   leader.
+//! - `proposer`, `read_queue`: batch writes and reads, each in a `batch_queue`. `forward`: forwards writes to the
+//!   leader. `read_index`: makes reads linearizable.
 //! - `feature_level`: restricts proposals in a mixed-version cluster.
 //! - `network`, `inbound`: outgoing and incoming peer RPCs. `wire`: message conversion and validation.
-//! - `inflight`: keeps openraft from attributing a response to a later request.
 //! - `handshake`, `divergence`, `corruption_check`: detect lost data, diverged logs and diverged states.
 //! - `snapshot_sender`, `snapshot_receiver`: snapshot transfer. `log_pins`: retains the log meanwhile.
 //! - `health`: the leader's view of its peers. `lease`: keep-alives and expiry.
@@ -33,7 +32,6 @@ mod forward;
 mod handshake;
 mod health;
 mod inbound;
-mod inflight;
 mod leadership;
 mod lease;
 mod log_pins;
@@ -43,6 +41,7 @@ mod network;
 pub mod node;
 mod proposer;
 mod read_index;
+mod read_queue;
 mod snapshot_receiver;
 mod snapshot_sender;
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Implements openraft's network traits on a peer transport.
 
 use std::future::Future;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -18,7 +19,6 @@ use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{AsyncRuntime, OptionalSend};
 
 use super::connectivity::Connectivity;
-use super::inflight::InflightAppends;
 use super::state_machine::SnapshotHandle;
 use super::types::Types;
 use super::{snapshot_sender, wire};
@@ -146,15 +146,15 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             }
             let input_connectivity = connectivity.clone();
             let input = input.take_while(move |_| future::ready(!input_connectivity.is_paused()));
-            let inflight = Arc::<InflightAppends>::default();
+            // The number of requests that await a response.
+            let inflight = Arc::new(AtomicUsize::new(0));
             let sending = inflight.clone();
             // All requests of a stream have the same leader and term.
             let leader = Arc::new(OnceLock::new());
             let leader_slot = leader.clone();
             let requests = input.map(move |request: AppendEntriesRequest<Types<R>>| {
                 leader_slot.get_or_init(|| wire::Recipient::from_own_vote(&request.vote));
-                let last = request.entries.last().map(|entry| entry.log_id);
-                sending.sent(request.prev_log_id, last.or(request.prev_log_id));
+                sending.fetch_add(1, Ordering::Relaxed);
                 wire::append_request(request)
             });
             let opened = peer_client.append(Box::pin(requests));
@@ -187,7 +187,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                                     Err(peer_error(error))
                                 }
                             },
-                            Err(_) if inflight.is_empty() => continue,
+                            Err(_) if inflight.load(Ordering::Relaxed) == 0 => continue,
                             Err(_) => Err(timed_out()),
                         };
                         let result = match result {
@@ -206,19 +206,11 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                             }
                             result => result,
                         };
-                        let should_report = match &result {
-                            Ok(Ok(matched)) => {
-                                if let Some(last) = matched {
-                                    let last = wire::log_id(last);
-                                    peer_progress.record_ack(to, recipient.term, last);
-                                }
-                                inflight.acknowledge(matched)
-                            }
-                            _ => true,
-                        };
-                        if should_report {
-                            return Some((result, responses));
+                        inflight.fetch_sub(1, Ordering::Relaxed);
+                        if let Ok(Ok(Some(last))) = &result {
+                            peer_progress.record_ack(to, recipient.term, wire::log_id(last));
                         }
+                        return Some((result, responses));
                     }
                 }
             });

@@ -1,13 +1,14 @@
 //! Batches all queued commands into one Raft entry, so that the cost of consensus is paid once per batch.
 //!
-//! There is no timer: a single command is proposed immediately. Under load, the commands that arrive while the previous
-//! entry is being written form the next batch.
+//! Entries are pipelined, and there is no timer: a command never waits for the round trip of an earlier one. Batches
+//! grow only when the disk or the CPU is the limit. The commands that arrive while the leader syncs an entry, or while
+//! the proposer waits for the CPU, form the next batch.
 //!
 //! On the leader, commands forwarded by other members join the batch. A follower forwards its batch to the leader
 //! exactly once, and never retries it. Responses come from this member's own apply worker.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,23 +32,15 @@ use crate::storage::write_gate::WriteGate;
 use crate::transport::Transport;
 use crate::types::{NodeError, ProposalResult};
 
-/// The maximum number of uncommitted entries. With one, everything that arrives during its write and sync shares the
-/// next entry. Larger entries gain more than pipelining does (measured: 19.5 us of server CPU per put, against 24 us
-/// with two).
-const MAX_IN_FLIGHT: usize = 1;
+/// The maximum size of the batches that are not committed yet. On a slow link, further commands wait in the queue.
+const MAX_INFLIGHT_BYTES: usize = 8 << 20;
 /// The maximum number of entries that are proposed but not applied. If apply stalls, new commands wait in the queue
 /// instead of the log, where they can be counted and rejected.
-const MAX_OPEN_ENTRIES: usize = 64;
+pub(super) const MAX_OPEN_ENTRIES: usize = 128;
 /// An entry is closed at this size, so that replication and apply proceed in bounded steps.
 const MAX_ENTRY_BYTES: usize = 1 << 20;
 /// The maximum size of all queued commands.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
-/// A batch with this many commands or bytes is proposed immediately. A smaller one waits until the committed commands
-/// are applied, because their clients are about to send more, and an entry costs about as much as ten commands.
-/// (Measured with three members and 16 x 8 sequential clients: 58.8 us instead of 66.8 for 256-byte puts, and 92.1
-/// instead of 103 for 1 KiB updates. A single client or a single member is unaffected.)
-const MIN_BATCH_COMMANDS: usize = 64;
-const MIN_BATCH_BYTES: usize = 256 << 10;
 /// How often to check whether a leader has been elected.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -62,16 +55,12 @@ pub(crate) struct Waiter {
 #[derive(Default)]
 pub(crate) struct ProposalQueue {
     queue: BatchQueue<Queue>,
-    in_flight: AtomicUsize,
+    inflight_bytes: AtomicUsize,
+    /// The number of the entry that the leader is syncing, or 0. The WAL could not start on another one meanwhile.
+    syncing: AtomicU64,
     /// The number of entries and commands that were proposed and have not completed locally.
     open_entries: AtomicUsize,
     open_commands: AtomicUsize,
-    /// The number of entries with local commands that are committed but not yet applied.
-    applying: AtomicUsize,
-    /// Whether commands were waiting for such entries at the last tick.
-    was_deferred: AtomicBool,
-    /// Set when apply is stalled, so that the deferred commands are proposed anyway.
-    is_released: AtomicBool,
     failed: AtomicU64,
 }
 
@@ -137,11 +126,10 @@ impl ProposalQueue {
             if queued >= MAX_QUEUED || queue.bytes >= MAX_QUEUED_BYTES {
                 return Err(NodeError::TooManyRequests);
             }
-            let before = queue.backlog();
+            let was_empty = queue.is_empty();
             queue.bytes += bytes;
             add(queue);
-            // If an entry is in flight, its commit wakes the proposer instead.
-            Ok(before != queue.backlog() && self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT)
+            Ok(was_empty && self.has_capacity())
         })
     }
 
@@ -195,10 +183,6 @@ impl ProposalQueue {
         self.queue.with(|queue| queue.commands.len())
     }
 
-    fn is_empty(&self) -> bool {
-        self.queue.with(|queue| queue.backlog() == Backlog::Empty)
-    }
-
     pub(crate) fn count_failed(&self) {
         self.failed.fetch_add(1, Ordering::Relaxed);
     }
@@ -250,20 +234,22 @@ impl ProposalQueue {
 
     /// Waits until a batch may be proposed. Returns `None` when closed.
     async fn next(&self) -> Option<Batched> {
-        let take = |queue: &mut Queue| {
-            let is_due = match queue.backlog() {
-                Backlog::Empty => false,
-                Backlog::Small => {
-                    self.applying.load(Ordering::SeqCst) == 0
-                        || self.is_released.swap(false, Ordering::SeqCst)
-                }
-                Backlog::Large => true,
-            };
-            let has_capacity = self.in_flight.load(Ordering::SeqCst) < MAX_IN_FLIGHT
-                && self.open_entries.load(Ordering::SeqCst) < MAX_OPEN_ENTRIES;
-            (is_due && has_capacity).then(|| queue.take())
-        };
+        let take =
+            |queue: &mut Queue| (!queue.is_empty() && self.has_capacity()).then(|| queue.take());
         self.queue.next(take).await
+    }
+
+    fn has_capacity(&self) -> bool {
+        self.syncing.load(Ordering::SeqCst) == 0
+            && self.inflight_bytes.load(Ordering::SeqCst) < MAX_INFLIGHT_BYTES
+            && self.open_entries.load(Ordering::SeqCst) < MAX_OPEN_ENTRIES
+    }
+
+    /// Wakes the proposer if it has a batch to propose.
+    fn wake(&self) {
+        if self.queue.with(|queue| !queue.is_empty()) && self.has_capacity() {
+            self.queue.wake();
+        }
     }
 
     /// Records that an entry was proposed.
@@ -276,64 +262,61 @@ impl ProposalQueue {
     pub(crate) fn entry_completed(&self, commands: usize) {
         self.open_commands.fetch_sub(commands, Ordering::Relaxed);
         if self.open_entries.fetch_sub(1, Ordering::SeqCst) >= MAX_OPEN_ENTRIES {
-            self.queue.wake();
+            self.wake();
         }
     }
 
-    /// Records that an entry with local commands is committed and about to be applied.
-    pub(crate) fn applying(&self) {
-        self.applying.fetch_add(1, Ordering::SeqCst);
-    }
-
-    /// Records that such an entry was applied or failed.
-    pub(crate) fn applied(&self) {
-        // Waking the proposer for an empty queue would only delay this response. Later commands wake it themselves.
-        if self.applying.fetch_sub(1, Ordering::SeqCst) == 1 && !self.is_empty() {
-            self.queue.wake();
+    /// Records that the WAL has synced an entry.
+    pub(super) fn entry_synced(&self) {
+        if self.syncing.swap(0, Ordering::SeqCst) != 0 {
+            self.wake();
         }
-    }
-
-    /// Releases commands that were already deferred at the previous call. Apply is stalled on this member, but may be
-    /// making progress on the others.
-    pub(crate) fn release_stalled(&self) {
-        let has_queued = !self.is_empty();
-        let is_deferred = has_queued && self.applying.load(Ordering::SeqCst) > 0;
-        if self.was_deferred.swap(is_deferred, Ordering::Relaxed) && is_deferred {
-            self.is_released.store(true, Ordering::SeqCst);
-            self.queue.wake();
-        }
-    }
-
-    /// Records that a batch was submitted to the local log or forwarded to the leader.
-    pub(crate) fn acquire_inflight(&self) {
-        self.in_flight.fetch_add(1, Ordering::SeqCst);
-    }
-
-    /// Records that a batch was committed or has failed.
-    pub(crate) fn release_inflight(&self) {
-        self.in_flight.fetch_sub(1, Ordering::SeqCst);
-        self.queue.wake();
     }
 }
 
-/// The size class of the queue.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Backlog {
-    Empty,
-    /// Small enough to wait for more commands, if any are expected.
-    Small,
-    Large,
+/// Counts a batch as in flight. Dropped when the batch is committed or has failed.
+pub(super) struct Inflight {
+    core: Arc<Core>,
+    bytes: usize,
+    /// The number of the entry, if this member is the leader.
+    entry: Option<u64>,
+}
+
+impl Inflight {
+    fn new(core: &Arc<Core>, bytes: usize, entry: Option<u64>) -> Self {
+        let proposals = &core.proposals;
+        proposals.inflight_bytes.fetch_add(bytes, Ordering::SeqCst);
+        proposals
+            .syncing
+            .store(entry.unwrap_or(0), Ordering::SeqCst);
+        Self {
+            core: core.clone(),
+            bytes,
+            entry,
+        }
+    }
+}
+
+impl Drop for Inflight {
+    fn drop(&mut self) {
+        let proposals = &self.core.proposals;
+        proposals
+            .inflight_bytes
+            .fetch_sub(self.bytes, Ordering::SeqCst);
+        // The followers may commit an entry before the leader's disk has it. A slow disk must not hold them back.
+        if let Some(entry) = self.entry {
+            let _ =
+                proposals
+                    .syncing
+                    .compare_exchange(entry, 0, Ordering::SeqCst, Ordering::SeqCst);
+        }
+        proposals.wake();
+    }
 }
 
 impl Queue {
-    fn backlog(&self) -> Backlog {
-        if self.commands.is_empty() && self.forwarded.is_empty() {
-            Backlog::Empty
-        } else if self.waiting() < MIN_BATCH_COMMANDS && self.bytes < MIN_BATCH_BYTES {
-            Backlog::Small
-        } else {
-            Backlog::Large
-        }
+    fn is_empty(&self) -> bool {
+        self.commands.is_empty() && self.forwarded.is_empty()
     }
 
     fn waiting(&self) -> usize {
@@ -422,7 +405,7 @@ pub(super) async fn run<R: AsyncRuntime>(
     peer_progress: Arc<PeerProgressStore>,
     leader_timeout: Duration,
 ) {
-    let mut sequence = 1;
+    let (mut sequence, mut entry) = (1, 0);
     let mut forwarder = Forwarder::new(core.clone(), transport);
     let mut is_leaderless = false;
     while let Some(batched) = core.proposals.next().await {
@@ -473,7 +456,7 @@ pub(super) async fn run<R: AsyncRuntime>(
                 for forwarded in &forwarded {
                     encoded.extend_from_slice(&forwarded.commands);
                 }
-                core.proposals.acquire_inflight();
+                entry += 1;
                 if count == 0 {
                     core.proposals.entry_proposed(0);
                 }
@@ -481,7 +464,7 @@ pub(super) async fn run<R: AsyncRuntime>(
                     core: core.clone(),
                     first: (count > 0).then_some(first),
                     forwarded: forwarded.into_iter().map(|batch| batch.reply).collect(),
-                    in_flight: true,
+                    inflight: Some(Inflight::new(&core, encoded.len(), Some(entry))),
                     error: error_of::<R>,
                 };
                 let encoded = Commands(encoded.into());
@@ -491,9 +474,13 @@ pub(super) async fn run<R: AsyncRuntime>(
                 }
             }
             Route::Forward(leader) if count > 0 => {
-                core.proposals.acquire_inflight();
-                let commands = batch.encode_to_vec().into();
-                forwarder.send::<R>(leader, first, commands, count as u64);
+                let request = ForwardRequest {
+                    id: first,
+                    commands: batch.encode_to_vec().into(),
+                    count: count as u64,
+                };
+                let inflight = Inflight::new(&core, request.commands.len(), None);
+                forwarder.send::<R>(leader, request, inflight);
             }
             Route::NoLeader if count > 0 => core.fail(first, &NodeError::NoLeader),
             _ => {}
@@ -508,7 +495,7 @@ pub(crate) struct Responder<T> {
     first: Option<u64>,
     /// Notifies the members that forwarded the other commands.
     forwarded: Vec<Reply<Outcome>>,
-    in_flight: bool,
+    inflight: Option<Inflight>,
     /// Extracts the error from openraft's result, or returns `None` if the entry was applied.
     error: fn(&T) -> Option<NodeError>,
 }
@@ -518,9 +505,7 @@ impl<T> Responder<T> {
         for reply in self.forwarded.drain(..) {
             reply.send(outcome);
         }
-        if std::mem::take(&mut self.in_flight) {
-            self.core.proposals.release_inflight();
-        }
+        self.inflight = None;
     }
 }
 
@@ -651,63 +636,35 @@ mod tests {
     }
 
     #[test]
-    fn a_small_batch_waits_until_the_committed_commands_are_applied() {
+    fn a_batch_waits_for_the_disk_but_not_for_the_network() {
         let (node, core) = test_node::node(WriteGate {
             quota: Quota::new(1 << 30),
             ..WriteGate::default()
         });
         let ctx = RequestContext::new(Duration::ZERO);
-        let mut callers = Vec::new();
-        let mut propose = |count: usize| {
-            for _ in 0..count {
-                let mut caller = Box::pin(node.propose(&ctx, Op::Put(PutRequest::default())));
-                assert!(caller.as_mut().now_or_never().is_none());
-                callers.push(caller);
-            }
-        };
-        let next = || core.proposals.next().now_or_never().flatten();
-        let expect = |first, batched: Batched| {
-            let waiters = batched.commands.into_iter().map(|queued| queued.waiter);
-            core.register_pending(first, waiters.collect(), Vec::new());
-        };
-        let respond = |sequence| {
-            core.respond(vec![CommandResult {
-                member: 1,
-                boot: 1,
-                sequence,
-                result: Err(RequestError::KeyNotFound),
-            }]);
+        let propose = || {
+            let put = node.propose(&ctx, Op::Put(PutRequest::default()));
+            assert!(put.now_or_never().is_none());
+            let batched = core.proposals.next().now_or_never().flatten();
+            batched.map(|batched| batched.commands.len())
         };
 
-        propose(1);
-        expect(1, next().expect("a single command is proposed immediately"));
-        propose(1);
-        expect(2, next().expect("the previous entry is not committed yet"));
-        core.committed(1);
-        propose(1);
-        assert!(
-            next().is_none(),
-            "the committed entry is about to be applied"
-        );
-        respond(1);
-        expect(3, next().expect("it is applied"));
-        core.committed(2);
-        core.committed(2);
-        propose(MIN_BATCH_COMMANDS - 1);
-        assert!(next().is_none());
-        propose(1);
-        assert_eq!(
-            next().map(|batched| batched.commands.len()),
-            Some(MIN_BATCH_COMMANDS)
-        );
-        propose(1);
-        core.proposals.release_stalled();
-        assert!(next().is_none());
-        core.proposals.release_stalled();
-        assert!(next().is_some(), "apply is stalled");
-        propose(1);
-        assert!(next().is_none());
-        core.fail(2, &NodeError::LeaderChanged);
-        assert!(next().is_some(), "the committed entry has failed");
+        let first = Inflight::new(&core, 100, Some(1));
+        assert_eq!(propose(), None, "the leader is syncing");
+        core.proposals.entry_synced();
+        assert_eq!(propose(), Some(2), "the entry need not be committed");
+
+        let second = Inflight::new(&core, 100, Some(2));
+        drop(first);
+        assert_eq!(propose(), None, "only an earlier entry is committed");
+        drop(second);
+        assert_eq!(propose(), Some(2), "the followers were faster");
+
+        let _forwarded = Inflight::new(&core, MAX_INFLIGHT_BYTES - 1, None);
+        assert_eq!(propose(), Some(1));
+        let last = Inflight::new(&core, 1, None);
+        assert_eq!(propose(), None, "too much is in flight");
+        drop(last);
+        assert_eq!(propose(), Some(2));
     }
 }

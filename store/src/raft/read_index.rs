@@ -1,232 +1,272 @@
-//! Linearizable reads with Raft's ReadIndex protocol. Queued reads share one leadership confirmation, and reads that
-//! arrive meanwhile share the next. No clock is involved, and a later read never reuses a round's result.
+//! Raft's ReadIndex protocol, which makes reads linearizable without a clock.
 //!
-//! A follower requests the read index from the leader, and serves the read itself.
+//! The read index is the leader's commit index. It is valid once a quorum has confirmed that it was still in the
+//! leader's term *after the read arrived*, because no later leader can then have committed anything before the read.
+//!
+//! The leader asks the other voters for their terms. A follower sends its term with its request, which counts as its
+//! confirmation. With three voters, the two are already a quorum, so a read takes one round trip on every member.
+//! `docs/design-notes.md` has the full argument.
+//!
+//! openraft's own implementation is not used: it has one heartbeat in flight at a time, and a follower responds to a
+//! heartbeat only after its pending writes are synced.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use holdfast_net::shard::{Reply, ReplyBatch, reply};
-use holdfast_proto::peer::ReadIndexRequest;
+use holdfast_proto::peer::{HandshakeRequest, ReadIndexRequest, TermRequest};
 use holdfast_state::mutant;
-use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::{AsyncRuntime, ReadPolicy};
+use holdfast_state::wal::Wal;
+use openraft::{AsyncRuntime, RaftState, ServerState};
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use super::batch_queue::{BatchQueue, MAX_QUEUED};
-use super::{Core, RaftOf};
-use crate::transport::{PeerError, Transport};
+use super::{Core, RaftOf, Types};
+use crate::transport::{Peer, PeerError, Transport};
 use crate::types::NodeError;
-
-type Outcome = Result<(), NodeError>;
-
-/// Reads that await a read index.
-#[derive(Default)]
-pub(crate) struct ReadQueue(BatchQueue<State>);
-
-#[derive(Default)]
-struct State {
-    waiting: Vec<Waiter>,
-    /// The reads of the current round, stored here so that [`ReadQueue::expire`] can reach them.
-    round: Vec<Waiter>,
-}
-
-struct Waiter {
-    reply: Reply<Outcome>,
-    deadline: Duration,
-}
-
-impl ReadQueue {
-    /// Queues a read for the next round, unless the queue is full.
-    pub(crate) fn submit(
-        &self,
-        now: Duration,
-        timeout: Duration,
-    ) -> Result<impl Future<Output = Outcome> + use<>, NodeError> {
-        let (reply, response) = reply();
-        let deadline = now + timeout;
-        self.0.push(|state| {
-            if state.waiting.len() + state.round.len() >= MAX_QUEUED {
-                return Err(NodeError::TooManyRequests);
-            }
-            state.waiting.push(Waiter { reply, deadline });
-            Ok(true)
-        })?;
-        Ok(async { response.await.unwrap_or(Err(NodeError::Stopped)) })
-    }
-
-    pub(crate) fn close(&self, error: &NodeError) {
-        self.0.close(error);
-        self.fail_until(Duration::MAX, error);
-    }
-
-    pub(crate) fn expire(&self, now: Duration) {
-        self.fail_until(now, &NodeError::Timeout);
-    }
-
-    /// Fails the reads whose deadline is `until` or earlier.
-    fn fail_until(&self, until: Duration, error: &NodeError) {
-        let is_due = |waiter: &mut Waiter| waiter.deadline <= until;
-        let due = self.0.with(|State { waiting, round }| {
-            let waiting = waiting.extract_if(.., is_due);
-            waiting.chain(round.extract_if(.., is_due)).collect()
-        });
-        respond(due, &Err(error.clone()));
-    }
-
-    /// Starts a round once a read is queued. Returns false when closed.
-    async fn begin(&self) -> bool {
-        let begin = |state: &mut State| {
-            state.round = std::mem::take(&mut state.waiting);
-            (!state.round.is_empty()).then_some(())
-        };
-        self.0.next(begin).await.is_some()
-    }
-
-    /// Returns whether all reads of the current round have failed.
-    fn is_round_over(&self) -> bool {
-        self.0.with(|state| state.round.is_empty())
-    }
-
-    fn end(&self, outcome: &Outcome) {
-        respond(
-            self.0.with(|state| std::mem::take(&mut state.round)),
-            outcome,
-        );
-    }
-}
-
-fn respond(waiters: Vec<Waiter>, outcome: &Outcome) {
-    let mut replies = ReplyBatch::default();
-    for waiter in waiters {
-        replies.add(waiter.reply, outcome.clone());
-    }
-    replies.send();
-}
 
 /// The maximum delay before a round is retried during a leader change.
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(10);
 
-/// How long a follower waits for the leader's response before it retries.
-const RPC_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long an attempt waits for the leader, or for a quorum.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Runs rounds until the node stops. A round fails if it gets no read index within `leader_timeout`.
-pub(super) async fn run<R: AsyncRuntime>(
+/// The maximum number of `Term` requests in flight to one peer. A peer at this limit is left out of new rounds.
+const MAX_REQUESTS_PER_PEER: usize = 256;
+
+/// Obtains read indexes, for this member's reads and for its followers.
+pub(super) struct ReadIndex<R: AsyncRuntime> {
     raft: RaftOf<R>,
     core: Arc<Core>,
+    wal: Wal,
     transport: Arc<dyn Transport>,
-    leader_timeout: Duration,
-) {
-    while core.reads.begin().await {
-        let outcome = confirm(&raft, &core, &*transport, leader_timeout).await;
-        core.reads.end(&outcome);
+    permits: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
+}
+
+/// The state of a leader, as Raft's core reports it. The metrics would lag behind.
+struct Leadership {
+    term: u64,
+    read_index: u64,
+    /// One set of voters, or two during a configuration change.
+    voters: Vec<BTreeSet<u64>>,
+    is_config_committed: bool,
+}
+
+impl Leadership {
+    /// Returns `None` if this member is not the leader.
+    fn of<R: AsyncRuntime>(state: &RaftState<Types<R>>) -> Option<Self> {
+        if state.server_state != ServerState::Leader {
+            return None;
+        }
+        let term = state.vote_ref().leader_id.term;
+        // A new leader knows the commit index only once it has committed an entry of its own term. Until then, the end
+        // of its log is an upper bound.
+        let committed = state.cluster_committed();
+        let committed = committed.filter(|id| id.leader_id.term == term);
+        let config = state.membership_state.effective();
+        Some(Self {
+            term,
+            read_index: committed.or(state.log_ids.last())?.index,
+            voters: config.get_joint_config().clone(),
+            is_config_committed: config.log_id() == state.membership_state.committed().log_id(),
+        })
+    }
+
+    /// Returns whether a follower's request counts as its confirmation.
+    fn is_confirmed_by(&self, request: &ReadIndexRequest) -> bool {
+        request.term == self.term && self.is_config_committed && self.voters.len() == 1
+    }
+
+    /// Returns whether `members` include a majority of each set of voters.
+    fn is_quorum(&self, members: &BTreeSet<u64>) -> bool {
+        if mutant::is_enabled("read-confirmed-by-minority") && members.len() > 1 {
+            return true;
+        }
+        let mut sets = self.voters.iter();
+        sets.all(|voters| 2 * voters.intersection(members).count() > voters.len())
     }
 }
 
-async fn confirm<R: AsyncRuntime>(
-    raft: &RaftOf<R>,
-    core: &Core,
-    transport: &dyn Transport,
-    leader_timeout: Duration,
-) -> Outcome {
-    let until = core.clock.now() + leader_timeout;
-    // Each attempt requests a new read index. One is never reused across leaders or attempts.
-    let index = loop {
-        let error = match read_index::<R>(raft, core, transport).await {
-            Ok(index) => break index,
-            Err(NodeError::Stopped) => return Err(NodeError::Stopped),
-            Err(error) => error,
-        };
-        if core.clock.now() >= until || core.reads.is_round_over() {
-            return Err(error);
+impl<R: AsyncRuntime> ReadIndex<R> {
+    pub(super) fn new(
+        raft: RaftOf<R>,
+        core: Arc<Core>,
+        wal: Wal,
+        transport: Arc<dyn Transport>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            raft,
+            core,
+            wal,
+            transport,
+            permits: Mutex::default(),
+        })
+    }
+
+    /// Starts rounds until the node stops. A round fails if it gets no read index within `leader_timeout`.
+    pub(super) async fn run(self: Arc<Self>, leader_timeout: Duration) {
+        while let Some(round) = self.core.reads.next_round().await {
+            drop(R::spawn(self.clone().run_round(round, leader_timeout)));
         }
-        // Retry immediately if the leader changes.
-        let last_leader = core.leader();
-        let leader_changed = std::future::poll_fn(|context| {
-            core.leader_waker.register(context.waker());
-            match core.leader() == last_leader {
-                true => Poll::Pending,
-                false => Poll::Ready(()),
+    }
+
+    async fn run_round(self: Arc<Self>, round: u64, leader_timeout: Duration) {
+        let core = &self.core;
+        let until = core.clock.now() + leader_timeout;
+        while core.reads.is_pending(round) {
+            let leader_changed = pin!(core.leader_changed.notified());
+            match self.attempt().await {
+                Ok(_) if mutant::is_enabled("read-before-apply") => {
+                    core.reads.complete_round(round, 0);
+                }
+                Ok(index) => core.reads.complete_round(round, index),
+                Err(error) if error == NodeError::Stopped || core.clock.now() >= until => {
+                    core.reads.fail_round(round, error);
+                }
+                Err(_) => drop(R::timeout(MAX_RETRY_DELAY, leader_changed).await),
             }
-        });
-        let _ = R::timeout(MAX_RETRY_DELAY, leader_changed).await;
-    };
-    let index = if mutant::is_enabled("read-before-apply") {
-        0
-    } else {
-        index
-    };
-    std::future::poll_fn(|context| {
-        core.applied_waker.register(context.waker());
-        // If the leader that returned the index is gone, that entry may never be applied. So the round also ends when
-        // it has no waiters left, to avoid blocking the next one.
-        if core.applied_index() >= index || core.reads.is_round_over() {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
         }
-    })
-    .await;
-    Ok(())
-}
-
-/// Returns the index that a read starting now must observe.
-async fn read_index<R: AsyncRuntime>(
-    raft: &RaftOf<R>,
-    core: &Core,
-    transport: &dyn Transport,
-) -> Result<u64, NodeError> {
-    let leader = core.leader().ok_or(NodeError::NoLeader)?;
-    let is_leader = leader == core.member_id;
-    if mutant::is_enabled(if is_leader {
-        "read-unconfirmed"
-    } else {
-        "read-locally"
-    }) {
-        return Ok(core.applied_index());
     }
-    if !is_leader {
-        let rpc = transport.control(leader).read_index(ReadIndexRequest {});
-        return match R::timeout(RPC_TIMEOUT, rpc).await {
+
+    /// Returns the index that a read starting now must observe.
+    async fn attempt(&self) -> Result<u64, NodeError> {
+        let leader = self.core.leader().ok_or(NodeError::NoLeader)?;
+        let is_leader = leader == self.core.member_id;
+        if mutant::is_enabled(if is_leader {
+            "read-unconfirmed"
+        } else {
+            "read-locally"
+        }) {
+            return Ok(self.core.applied_index());
+        }
+        if is_leader {
+            return self.confirm(None).await;
+        }
+        let request = ReadIndexRequest {
+            member_id: self.core.member_id,
+            term: self.term().ok_or(NodeError::Stopped)?,
+        };
+        let rpc = self.transport.control(leader).read_index(request);
+        match R::timeout(ATTEMPT_TIMEOUT, rpc).await {
             Ok(Ok(response)) => Ok(response.index),
             Ok(Err(PeerError::NotConnected(_))) => Err(NodeError::NoLeader),
             Ok(Err(_)) => Err(NodeError::LeaderChanged),
             Err(_) => Err(NodeError::Timeout),
-        };
-    }
-    let linearizer = raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
-    match linearizer {
-        Ok(linearizer) => Ok(linearizer.read_log_id().index()),
-        Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
-            Err(NodeError::NoLeader)
         }
-        Err(RaftError::APIError(_)) => Err(NodeError::Timeout),
-        Err(RaftError::Fatal(_)) => Err(NodeError::Stopped),
+    }
+
+    /// Returns this member's term, or `None` if it has stopped or is quarantined. The WAL has a vote before any peer
+    /// learns of it.
+    fn term(&self) -> Option<u64> {
+        let term = self.wal.vote().map_or(0, |vote| vote.term);
+        (!self.core.is_stopping()).then_some(term)
+    }
+
+    /// Confirms that this member is the leader, and returns the read index. `request` is set for a follower's read.
+    pub(super) async fn confirm(
+        &self,
+        request: Option<ReadIndexRequest>,
+    ) -> Result<u64, NodeError> {
+        let leadership = self.raft.with_raft_state(Leadership::of::<R>).await;
+        let leadership = leadership.map_err(|_| NodeError::Stopped)?;
+        let leadership = leadership.ok_or(NodeError::NoLeader)?;
+        self.term().ok_or(NodeError::Stopped)?;
+        let mut confirmed = BTreeSet::from([self.core.member_id]);
+        let request = request.filter(|request| leadership.is_confirmed_by(request));
+        confirmed.extend(request.map(|request| request.member_id));
+        if !leadership.is_quorum(&confirmed) {
+            let quorum = self.wait_for_quorum(&leadership, confirmed);
+            let result = R::timeout(ATTEMPT_TIMEOUT, quorum).await;
+            result.map_err(|_| NodeError::Timeout)??;
+        }
+        Ok(leadership.read_index)
+    }
+
+    /// Asks the voters that are not in `confirmed` for their terms, until a quorum is in the leader's.
+    async fn wait_for_quorum(
+        &self,
+        leadership: &Leadership,
+        mut confirmed: BTreeSet<u64>,
+    ) -> Result<(), NodeError> {
+        let (sender, mut responses) = mpsc::unbounded_channel();
+        let voters: BTreeSet<u64> = leadership.voters.iter().flatten().copied().collect();
+        for &voter in voters.difference(&confirmed) {
+            let Some(permit) = self.try_acquire_permit(voter) else {
+                continue;
+            };
+            let (peer, sender) = (self.transport.control(voter), sender.clone());
+            // Detached, because cancelling the slower requests would reset their streams, which HTTP/2 servers treat
+            // as an attack. A request ends with its connection at the latest.
+            drop(R::spawn(async move {
+                let _ = sender.send((voter, request_term(&*peer).await));
+                drop(permit);
+            }));
+        }
+        drop(sender);
+        while !leadership.is_quorum(&confirmed) {
+            let (voter, term) = responses.recv().await.ok_or(NodeError::Timeout)?;
+            if term == Ok(leadership.term) {
+                confirmed.insert(voter);
+            }
+        }
+        Ok(())
+    }
+
+    fn try_acquire_permit(&self, peer: u64) -> Option<OwnedSemaphorePermit> {
+        let mut permits = self.permits.lock();
+        let new = || Arc::new(Semaphore::new(MAX_REQUESTS_PER_PEER));
+        let permits = permits.entry(peer).or_insert_with(new);
+        permits.clone().try_acquire_owned().ok()
+    }
+}
+
+async fn request_term(peer: &dyn Peer) -> Result<u64, PeerError> {
+    match peer.term(TermRequest {}).await {
+        // An older version does not have this RPC, but reports its term in the handshake.
+        Err(PeerError::Rejected(_)) => {
+            let response = peer.hello(HandshakeRequest::default()).await?;
+            Ok(response.progress.map_or(0, |progress| progress.term))
+        }
+        response => response.map(|response| response.term),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt as _;
-
     use super::*;
 
-    #[test]
-    fn reads_are_rejected_while_the_queue_is_full() {
-        let reads = ReadQueue::default();
-        let submit = || reads.submit(Duration::ZERO, Duration::MAX);
-        for _ in 0..MAX_QUEUED {
-            assert!(submit().is_ok());
+    fn leadership(voters: &[&[u64]]) -> Leadership {
+        let sets = voters.iter().map(|set| set.iter().copied().collect());
+        Leadership {
+            term: 5,
+            read_index: 0,
+            voters: sets.collect(),
+            is_config_committed: true,
         }
-        assert_eq!(submit().err(), Some(NodeError::TooManyRequests));
-        assert_eq!(reads.begin().now_or_never(), Some(true));
-        let error = submit().err();
-        assert_eq!(
-            error,
-            Some(NodeError::TooManyRequests),
-            "the current round counts too"
-        );
-        reads.end(&Ok(()));
-        assert!(submit().is_ok());
+    }
+
+    #[test]
+    fn a_quorum_is_a_majority_of_every_voter_set() {
+        let is_quorum = |voters: &[&[u64]], members: &[u64]| {
+            leadership(voters).is_quorum(&members.iter().copied().collect())
+        };
+        assert!(is_quorum(&[&[1]], &[1]));
+        assert!(is_quorum(&[&[1, 2, 3]], &[1, 3]));
+        assert!(!is_quorum(&[&[1, 2, 3]], &[1, 4]), "4 is a learner");
+        assert!(!is_quorum(&[&[1, 2, 3, 4]], &[1, 2]));
+        assert!(!is_quorum(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3]));
+        assert!(is_quorum(&[&[1, 2, 3], &[3, 4, 5]], &[1, 3, 4]));
+    }
+
+    #[test]
+    fn a_request_confirms_only_its_own_term_in_a_stable_configuration() {
+        let request = |term| ReadIndexRequest { member_id: 2, term };
+        let mut stable = leadership(&[&[1, 2, 3]]);
+        let terms = [0, 4, 5, 6].map(|term| stable.is_confirmed_by(&request(term)));
+        assert_eq!(terms, [false, false, true, false]);
+        assert!(!leadership(&[&[1, 2, 3], &[1, 2]]).is_confirmed_by(&request(5)));
+        stable.is_config_committed = false;
+        assert!(!stable.is_confirmed_by(&request(5)));
     }
 }

@@ -22,7 +22,7 @@ use crate::transport::{Peer, PeerError, ResponseStream};
 use crate::types::error_chain;
 
 /// The transfer rate limit, because both members keep serving other traffic.
-const MAX_BYTES_PER_SECOND: u64 = 64 << 20;
+const MAX_BYTES_PER_SECOND: u64 = 256 << 20;
 
 /// The number of chunks buffered between the disk and the connection.
 const READ_AHEAD_CHUNKS: usize = 4;

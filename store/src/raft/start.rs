@@ -29,7 +29,7 @@ use super::membership;
 use super::network::NetworkFactory;
 use super::node::{Node, RequestContext};
 use super::proposer;
-use super::read_index;
+use super::read_index::ReadIndex;
 use super::snapshot_receiver::PartialSnapshot;
 use super::startup_check;
 use super::state_machine::StateMachineAdapter;
@@ -252,10 +252,17 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     .await
     .map_err(|error| StartError::Consensus(error.to_string()))?;
 
+    let read_index = ReadIndex::<R>::new(
+        raft.clone(),
+        core.clone(),
+        wal.clone(),
+        options.transport.clone(),
+    );
     options.inbound.open(Arc::new(LocalPeer::<R> {
         raft: raft.clone(),
         core: core.clone(),
         wal: wal.clone(),
+        read_index: read_index.clone(),
         partial_snapshot: PartialSnapshot::default(),
         handshaker: options.handshaker.clone(),
     }));
@@ -289,12 +296,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         driver.peer_progress.clone(),
         leader_timeout,
     )));
-    drop(R::spawn(read_index::run::<R>(
-        raft.clone(),
-        core.clone(),
-        transport.clone(),
-        leader_timeout,
-    )));
+    drop(R::spawn(read_index.run(leader_timeout)));
     drop(R::spawn(handshake::run::<R>(
         raft.clone(),
         core.clone(),

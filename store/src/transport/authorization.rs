@@ -14,7 +14,8 @@ use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
     LeasesResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
-    TransferLeaderRequest, TransferLeaderResponse, Vote, VoteRequest, VoteResponse,
+    TermRequest, TermResponse, TransferLeaderRequest, TransferLeaderResponse, Vote, VoteRequest,
+    VoteResponse,
 };
 
 use super::handshake::LocalMember;
@@ -36,6 +37,7 @@ pub enum MembershipStatus {
 /// The class of a request.
 #[derive(Clone, Copy)]
 enum Action {
+    /// Asks for this member's term or progress.
     Handshake,
     /// Acts as the leader that the vote names.
     Lead(Option<Vote>),
@@ -122,9 +124,18 @@ impl Peer for Authorized {
         &self,
         request: ReadIndexRequest,
     ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
+        // A caller can confirm the leader's term only for itself.
+        let request = ReadIndexRequest {
+            member_id: self.caller,
+            ..request
+        };
         self.call(self.allows(Action::Serve), |local| {
             local.read_index(request)
         })
+    }
+
+    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
+        self.call(self.allows(Action::Handshake), |local| local.term(request))
     }
 
     fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {

@@ -16,8 +16,8 @@ use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
     LeasesResponse, MembersRequest, MembersResponse, ReadIndexRequest, ReadIndexResponse,
-    SnapshotRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-    VoteResponse,
+    SnapshotRequest, SnapshotResponse, TermRequest, TermResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter};
@@ -340,6 +340,12 @@ impl Peer for PeerConnection {
     ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.call(request, |mut client, request| async move {
             client.read_index(request).await
+        })
+    }
+
+    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
+        self.call(request, |mut client, request| async move {
+            client.term(request).await
         })
     }
 

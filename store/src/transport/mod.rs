@@ -27,7 +27,8 @@ use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
     LeasesResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    TermRequest, TermResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 
 /// An ordered stream of requests.
@@ -81,6 +82,9 @@ pub trait Peer: Send + Sync + 'static {
         &self,
         request: ReadIndexRequest,
     ) -> BoxFuture<Result<ReadIndexResponse, PeerError>>;
+
+    /// Requests the peer's current term.
+    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>>;
 
     /// Requests the hash of the peer's data.
     fn hash(&self, _: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
@@ -173,6 +177,10 @@ impl Peer for UnreachablePeer {
     }
 
     fn read_index(&self, _: ReadIndexRequest) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
+        self.not_connected()
+    }
+
+    fn term(&self, _: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
         self.not_connected()
     }
 

@@ -19,8 +19,8 @@ use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
     LeasesResponse, MembersRequest, MembersResponse, ReadIndexRequest, ReadIndexResponse,
-    SnapshotRequest, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-    VoteResponse,
+    SnapshotRequest, SnapshotResponse, TermRequest, TermResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use http::{Request as HttpRequest, Response as HttpResponse, StatusCode, Version};
 use http_body_util::BodyExt as _;
@@ -340,6 +340,12 @@ impl PeerRpc for Handler {
     ) -> Result<Response<ReadIndexResponse>, Status> {
         let local = self.admit_member(&request)?;
         let response = local.read_index(request.into_inner()).await;
+        Ok(Response::new(response.map_err(|error| self.status(error))?))
+    }
+
+    async fn term(&self, request: Request<TermRequest>) -> Result<Response<TermResponse>, Status> {
+        let local = self.admit(&request)?;
+        let response = local.term(request.into_inner()).await;
         Ok(Response::new(response.map_err(|error| self.status(error))?))
     }
 

@@ -313,6 +313,8 @@ pub(crate) struct Testbed<'a> {
     pub(crate) binary: &'a Path,
     pub(crate) members: usize,
     pub(crate) has_network: bool,
+    /// Whether the servers already run under strace.
+    pub(crate) is_traced: bool,
 }
 
 impl Testbed<'_> {
@@ -331,6 +333,9 @@ impl Testbed<'_> {
                 REASON.get_or_init(mount::unsupported_reason).clone()
             }
             Requirement::Spare => None,
+            Requirement::Trace if self.is_traced => {
+                Some("it needs strace, which --sync-ms already uses".to_owned())
+            }
             Requirement::Trace => disk::unsupported_reason(),
             Requirement::Clock => clock::unsupported_reason(self.binary),
         })

@@ -10,8 +10,8 @@ use holdfast_proto::peer::append_response::Result as AppendResult;
 use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
-    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response,
+    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response,
 };
 use holdfast_store::internal::transport::{Peer, PeerError, RequestStream, ResponseStream};
 use parking_lot::Mutex;
@@ -135,6 +135,10 @@ impl Peer for RecordingPeer {
         request: ReadIndexRequest,
     ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.local.read_index(request)
+    }
+
+    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
+        self.local.term(request)
     }
 
     fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {

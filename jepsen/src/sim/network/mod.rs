@@ -27,8 +27,8 @@ use holdfast_net::BoxFuture;
 use holdfast_proto::peer::{
     AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
     HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
-    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use holdfast_store::internal::transport::handshake::Handshaker;
 use holdfast_store::internal::transport::{
@@ -891,6 +891,10 @@ impl Peer for Link {
         request: ReadIndexRequest,
     ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
         self.unary(request, true, |local, request| local.read_index(request))
+    }
+
+    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
+        self.unary(request, true, |local, request| local.term(request))
     }
 
     fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {

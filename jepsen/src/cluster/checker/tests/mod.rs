@@ -33,6 +33,7 @@ fn config() -> RunConfig {
         election_timeout_ms: 1_000,
         converge_ms: 5_000,
         has_network: false,
+        delays: holdfast_testkit::delay::Delays::default(),
         flags: Vec::new(),
         started: 0,
         kernel: String::new(),
