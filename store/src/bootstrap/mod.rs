@@ -509,8 +509,12 @@ fn open_databases(
     space: &Arc<DiskSpace>,
 ) -> Result<(Databases, Arc<dyn StateEngine>, Closed), StoreError> {
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+    // All members apply the same writes, so equal memtables would be flushed at the same time, and every quorum would
+    // wait for a busy disk. Each member therefore uses up to a quarter less.
+    let memtables = config.memory.memtables;
+    let memtables = memtables - memtables / 4 / 256 * (storage.identity.member_id % 256);
     let options = RocksOptions {
-        memtable_bytes: usize::try_from(config.memory.memtables).unwrap_or(usize::MAX),
+        memtable_bytes: usize::try_from(memtables).unwrap_or(usize::MAX),
         block_cache_bytes: usize::try_from(config.memory.block_cache).unwrap_or(usize::MAX),
         open_files: files.database,
         ..RocksOptions::default()

@@ -36,9 +36,12 @@ impl Delays {
         if self.sync_ms == 0.0 {
             return vec![binary.into()];
         }
-        // With -D, the server remains the child process. The seccomp filter lets all other system calls pass untraced.
+        // With -D, the server remains the child process. The seccomp filter lets all other system calls pass untraced,
+        // but strace stops a new thread at each of them until its first traced call. So the calls with which glibc and
+        // Go start a thread are traced too.
         let strace = format!(
-            "strace -D -f --seccomp-bpf -qq -o /dev/null -e signal=none -e trace=fdatasync,fsync \
+            "strace -D -f --seccomp-bpf -qq -o /dev/null -e signal=none \
+             -e trace=fdatasync,fsync,set_robust_list,sigaltstack \
              -e inject=fdatasync,fsync:delay_exit={:.0}",
             self.sync_ms * 1e3
         );
