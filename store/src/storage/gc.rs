@@ -55,8 +55,8 @@ struct Shared {
 
 #[derive(Default)]
 struct Inbox {
-    /// The newest compaction that was applied.
-    compacted: i64,
+    /// The newest compaction that was applied, if the worker has not seen it yet.
+    compacted: Option<i64>,
     waiting: Vec<Waiter>,
     has_updates: bool,
     is_closed: bool,
@@ -73,7 +73,7 @@ impl GcHandle {
     /// Notifies the worker of a new compact revision.
     pub(crate) fn compacted(&self, revision: i64) {
         let mut inbox = self.shared.inbox.lock();
-        inbox.compacted = revision;
+        inbox.compacted = Some(revision);
         inbox.has_updates = true;
         self.shared.ready.notify_one();
     }
@@ -170,7 +170,9 @@ impl GcWorker {
 
     fn take_updates(&mut self) -> bool {
         let mut inbox = self.shared.inbox.lock();
-        self.compacted = self.compacted.max(inbox.compacted);
+        if let Some(compacted) = inbox.compacted.take() {
+            self.compacted = self.compacted.max(compacted);
+        }
         self.waiting.append(&mut inbox.waiting);
         std::mem::take(&mut inbox.has_updates)
     }
@@ -318,5 +320,30 @@ impl BackgroundWorker for GcWorker {
             return false;
         }
         inbox.has_updates || self.next().is_some_and(|next| next <= self.clock.now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_state::StateMachine;
+    use holdfast_state::engine::memory::MemoryEngine;
+
+    use super::*;
+    use crate::runtime::SystemClock;
+
+    #[test]
+    fn nothing_is_flushed_or_scheduled_before_the_first_compaction() {
+        let engine = Arc::new(MemoryEngine::new());
+        let machine = StateMachine::open(engine, holdfast_state::Options::default()).unwrap();
+        let mut worker = GcWorker::new(
+            &GcHandle::default(),
+            &machine.reader(),
+            Arc::new(Metrics::new()),
+            Arc::new(SystemClock::default()),
+            Options::default(),
+            Box::new(|error| panic!("{error}")),
+        );
+        assert!(BackgroundWorker::step(&mut worker));
+        assert_eq!((worker.flushed, worker.next()), (None, None));
     }
 }

@@ -58,6 +58,8 @@ impl Default for RocksOptions {
     }
 }
 
+/// The maximum write rate of flushes and compactions.
+const MAX_BACKGROUND_BYTES_PER_SECOND: i64 = 1280 << 20;
 /// The readahead size of large scans.
 const READ_AHEAD: usize = 1 << 20;
 
@@ -442,6 +444,9 @@ fn database_options(options: &RocksOptions) -> Options {
     database.set_db_write_buffer_size(options.memtable_bytes);
     database.set_max_background_jobs(options.background_jobs);
     database.set_bytes_per_sync(1 << 20);
+    // A flush at full speed delays the syncs of the WAL. The limit starts at a twentieth of the maximum, and doubles
+    // about every seven seconds for as long as flushes and compactions need more.
+    database.set_auto_tuned_ratelimiter(MAX_BACKGROUND_BYTES_PER_SECOND, 5_000, 10);
     database.set_max_open_files(options.open_files.unwrap_or(-1));
     // There is one writer, rarely two: concurrent memtable writes would only add overhead.
     database.set_allow_concurrent_memtable_write(false);
