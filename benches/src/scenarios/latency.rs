@@ -74,7 +74,9 @@ impl FromStr for Load {
             ("reads", Ok(rate @ 1..=100_000)) => Ok(Load::Reads(rate)),
             ("watch", Ok(rate @ 1..=100_000)) => Ok(Load::Watch(rate)),
             ("writers", Ok(count @ 1..=512)) => Ok(Load::Writers(count)),
-            _ => Err("expected writes:N, reads:N or watch:N up to 100000, or writers:N up to 512"),
+            _ => {
+                Err("expected writes:N, reads:N or watch:N (1 to 100000), or writers:N (1 to 512)")
+            }
         }
     }
 }

@@ -115,7 +115,7 @@ impl ServerSpec {
         let done = body(&mut started);
         let done = done.with_context(|| {
             format!(
-                "last log lines of {}:\n{}",
+                "last log lines of {}:\n{}\nerror",
                 self.kind.name(),
                 started.log_tail()
             )

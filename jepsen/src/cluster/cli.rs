@@ -144,7 +144,7 @@ impl Args {
         let delays = [config.delays.round_trip_ms, config.delays.sync_ms];
         ensure!(
             delays.iter().all(|delay| Delays::RANGE.contains(delay)),
-            "--round-trip-ms and --sync-ms must be 0 to 1000"
+            "--round-trip-ms and --sync-ms must be 0 to 70"
         );
         self.set("workload", &mut config.workload)?;
         config

@@ -11,6 +11,7 @@ mod kubernetes;
 mod members;
 mod quorum_loss;
 mod recover;
+mod regions;
 mod tls;
 mod upgrade;
 mod watches;

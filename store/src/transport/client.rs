@@ -40,8 +40,8 @@ const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// No warning is logged for a peer that reconnects, or finishes starting, within this time.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
 
-/// How long an RPC waits for the connection to be established.
-const CONNECT_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The minimum time that an RPC waits for the connection to be established.
+const MIN_CONNECT_WAIT: Duration = Duration::from_millis(500);
 
 /// The identity and timeout with which this member calls its peers.
 #[derive(Clone, Copy, Debug)]
@@ -233,10 +233,10 @@ impl PeerConnection {
             receiver
         });
         let mut connection = connection.clone();
+        // TCP, TLS and the handshake take several round trips, so the wait grows with the election timeout.
+        let wait = MIN_CONNECT_WAIT.max(self.shared.config.timeout / 2);
         async move {
-            let up =
-                tokio::time::timeout(CONNECT_WAIT_TIMEOUT, connection.wait_for(Option::is_some))
-                    .await;
+            let up = tokio::time::timeout(wait, connection.wait_for(Option::is_some)).await;
             let Ok(Ok(channel)) = up else {
                 return Err(PeerError::NotConnected(to));
             };
