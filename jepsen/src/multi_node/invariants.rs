@@ -70,11 +70,13 @@ fn hash(payload: &Payload) -> u64 {
     hasher.finish()
 }
 
-/// Checks that the vote and the entry that a member acknowledged survived its restart.
+/// Checks that the vote and the entry that a member acknowledged survived its restart. `flushed` is the last entry in
+/// its durable state.
 pub(super) fn check_acknowledged_state(
     member: u64,
     acknowledged_state: AcknowledgedState,
     wal: &Wal,
+    flushed: Option<LogId>,
 ) -> Result<(), Violation> {
     let vote = wal.vote().unwrap_or_default();
     if let Some((term, candidate)) = acknowledged_state.vote {
@@ -91,11 +93,15 @@ pub(super) fn check_acknowledged_state(
     if entry.index < wal.range().start || vote.term > entry.leader_term {
         return Ok(());
     }
+    // An installed snapshot is durable, and acknowledged, before the log is purged up to it.
+    if flushed.is_some_and(|id| id.index >= entry.index && id.term >= entry.term) {
+        return Ok(());
+    }
     let held = wal.entries(entry.index..entry.index + 1, usize::MAX);
     let found = held.ok().and_then(|held| Some(held.first()?.id.term));
     ensure!(
         found >= Some(entry.term),
-        "member {member:x} acknowledged {entry:?} and restarted with {found:?} at that index, and {vote:?}"
+        "member {member:x} acknowledged {entry:?} and restarted with {found:?} at that index, state flushed at {flushed:?}, and {vote:?}"
     );
     Ok(())
 }

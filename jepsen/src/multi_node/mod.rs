@@ -422,6 +422,7 @@ impl World {
             let Host {
                 id,
                 incarnation: Some(incarnation),
+                engine,
                 has_stale_data_dir,
                 role,
                 ..
@@ -435,10 +436,12 @@ impl World {
             };
             if let Some(internals) = internals {
                 if !*has_stale_data_dir {
+                    let flushed = holdfast_state::engine::meta::durable(&**engine);
                     invariants::check_acknowledged_state(
                         *id,
                         self.network.acknowledged_state(*id),
                         &internals.0,
+                        flushed.ok().flatten().map(|meta| meta.applied),
                     )?;
                 }
                 incarnation.internals = Some(internals);
