@@ -208,7 +208,7 @@ impl Node {
     /// Sends SIGTERM and waits for the exit status.
     pub fn terminate(mut self) -> ExitStatus {
         self.signal(Signal::TERM);
-        self.child.wait().unwrap()
+        eventually("the process to exit", || self.child.try_wait().unwrap())
     }
 
     /// Sends a signal. For SIGSTOP, waits until all threads have stopped, because the other threads keep running until

@@ -44,17 +44,17 @@ async fn leader_with_a_full_disk_transfers_leadership() {
 async fn leader_with_a_slow_disk_transfers_leadership() {
     let mut cluster = Cluster::new(3).started();
     cluster.move_leader(0).await;
-    // A new leader first opens its replication streams, each of which waits for a sync. If the disk were already slow,
-    // the followers would elect a new leader before this one could transfer leadership. A write and a read prove that
-    // the streams are established.
+    // A new leader persists its followers' votes before it replicates to them. If the disk were already slow, they
+    // would elect a new leader before this one could transfer leadership.
     cluster.put(0, "before", "value").await;
     cluster.wait_for_consistency().await;
-    cluster.client(0).await.get("before").await.unwrap();
     let _slow = Fault::new(cluster.node(0), &[], "fdatasync", "delay_enter=3500ms");
     let client = cluster.client(1).await;
     let writes = tokio::spawn(async move {
         loop {
             let _ = client.put("meanwhile", "value").await;
+            // A put can fail without yielding, which would keep the runtime from shutting down.
+            tokio::task::yield_now().await;
         }
     });
     // The disk is considered slow after ten seconds.

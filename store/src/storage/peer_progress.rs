@@ -121,6 +121,8 @@ pub struct PeerProgressStore {
     peers: Mutex<BTreeMap<u64, ProgressRecord>>,
     /// Incremented on each change.
     version: AtomicU64,
+    /// The version of the latest change to a boot ID or a vote, which must be on disk before it is acted on.
+    required: AtomicU64,
     /// The version that is on disk.
     saved: AtomicU64,
     queue: Arc<Queue<Option<Saved>>>,
@@ -156,6 +158,7 @@ impl PeerProgressStore {
             dir,
             peers: Mutex::new(peers),
             version: AtomicU64::new(0),
+            required: AtomicU64::new(0),
             saved: AtomicU64::new(0),
             queue: Queue::new(),
         })
@@ -248,7 +251,10 @@ impl PeerProgressStore {
         let before = progress.clone();
         change(progress);
         if *progress != before {
-            self.version.fetch_add(1, Ordering::AcqRel);
+            let version = self.version.fetch_add(1, Ordering::AcqRel) + 1;
+            if (&progress.boot_ids, progress.term) != (&before.boot_ids, before.term) {
+                self.required.store(version, Ordering::Release);
+            }
         }
     }
 
@@ -264,9 +270,13 @@ impl PeerProgressStore {
         }
     }
 
-    /// Waits until all current changes are on disk.
+    /// Waits until all recorded boot IDs and votes are on disk.
+    ///
+    /// Acknowledgements change with every write. Waiting for them would make each new connection, including that for a
+    /// new leader's heartbeats, wait for the disk.
     pub async fn flush(&self) -> io::Result<()> {
-        if self.is_saved() {
+        if self.saved.load(Ordering::Acquire) >= self.required.load(Ordering::Acquire) {
+            self.schedule_save();
             return Ok(());
         }
         let (saved, written) = oneshot::channel();
@@ -400,6 +410,7 @@ impl BackgroundWorker for PeerProgressWorker {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use holdfast_state::fs::SimFs;
 
     use super::*;
@@ -456,6 +467,20 @@ mod tests {
         let offset = text.windows(2).position(|two| two == b"90").unwrap();
         file.write_at(offset as u64, b"91").unwrap();
         assert!(PeerProgressStore::open(Arc::new(disk)).is_err());
+    }
+
+    #[test]
+    fn a_flush_waits_for_votes_and_boot_ids_but_not_for_acknowledgements() {
+        let store = Arc::new(PeerProgressStore::open(Arc::new(SimFs::new(1))).unwrap());
+        for (progress, must_wait) in [
+            (progress_of(&[11], 0, (0, 0, 0)), true),
+            (progress_of(&[11], 5, (0, 0, 0)), true),
+            (progress_of(&[11], 5, (5, 4, 90)), false),
+        ] {
+            store.merge(&progress);
+            assert_eq!(store.flush().now_or_never().is_none(), must_wait);
+            assert!(PeerProgressWorker(store.clone()).step() && store.is_saved());
+        }
     }
 
     #[test]

@@ -144,8 +144,8 @@ impl Handshaker {
         })
     }
 
-    /// Completes a handshake with a response from the peer's known address. On return, the progress that it reports has
-    /// been persisted.
+    /// Completes a handshake with a response from the peer's known address. On return, the boot IDs and votes that it
+    /// reports have been persisted.
     ///
     /// An error means that the two members must not communicate.
     pub async fn finish(
