@@ -59,7 +59,7 @@ impl Storage for NodeStorage {
         };
         match self.node.reader().range(view(snapshot), &request) {
             Ok(Ok(response)) => Ok(RangeResponse {
-                records: response.records.into_iter().map(from_record).collect(),
+                records: Box::new(response.records.into_iter().map(from_record)),
                 count: response.count,
                 has_more: response.more,
             }),

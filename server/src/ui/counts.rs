@@ -73,7 +73,7 @@ impl Ui {
                 ..request(range, false)
             };
             let found = self.storage.range(&snapshot, &range_request)?;
-            let names = found.records.iter().map(|record| {
+            let names = found.records.map(|record| {
                 let name = String::from_utf8_lossy(&record.key);
                 name.into_owned().into()
             });

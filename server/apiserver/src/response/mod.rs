@@ -26,7 +26,7 @@ use http_body_util::{Full, StreamBody};
 use crate::flowcontrol::STREAMED_RESPONSE_CHARGE;
 use crate::request::negotiation::{MediaTypeOptions, Representation};
 use crate::storage;
-use crate::storage::{KeyValue, codec};
+use crate::storage::{KeyValue, Records, codec};
 
 /// A long list is sent in chunks of about this size.
 pub(crate) const CHUNK_SIZE: usize = 128 * 1024;
@@ -64,7 +64,7 @@ struct ListChunks {
     resource: Arc<ApiResource>,
     /// Bytes that precede the next chunk.
     head: Vec<u8>,
-    records: std::vec::IntoIter<KeyValue>,
+    records: Records,
     is_first: bool,
     is_done: bool,
 }
@@ -293,7 +293,7 @@ impl List<'_> {
     /// Builds the response for stored objects, in the negotiated format.
     pub(crate) async fn response(
         &self,
-        records: Vec<KeyValue>,
+        records: Records,
         output: &MediaTypeOptions,
     ) -> Result<RestResponse, Status> {
         match output.representation {
@@ -305,17 +305,18 @@ impl List<'_> {
                 let parse = |record: &KeyValue| {
                     codec::decode(&record.value, record.mod_revision, self.resource)
                 };
+                let records: Vec<_> = records.collect();
                 self.decoded_response(&records, parse, output).await
             }
         }
     }
 
     /// Builds the JSON response for complete objects.
-    fn json_response(&self, records: Vec<KeyValue>) -> Result<RestResponse, Status> {
+    fn json_response(&self, records: Records) -> Result<RestResponse, Status> {
         let mut items = ListChunks {
             resource: self.resource.clone(),
             head: open_array(&self.to_value_without_items(), "items"),
-            records: records.into_iter(),
+            records,
             is_first: true,
             is_done: false,
         };

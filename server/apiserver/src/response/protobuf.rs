@@ -7,7 +7,7 @@ use http::{HeaderValue, StatusCode};
 use super::{CHUNK_SIZE, List, RestResponse};
 use crate::request::negotiation::Representation;
 use crate::storage::protobuf::{ObjectEncoder, encode_error, no_protobuf_form};
-use crate::storage::{KeyValue, codec};
+use crate::storage::{Records, codec};
 
 /// The media types of a response and of a watch stream.
 pub(crate) static MEDIA: HeaderValue =
@@ -21,7 +21,7 @@ impl List<'_> {
     /// encoded before the first is sent.
     pub(crate) async fn protobuf_response(
         &self,
-        records: Vec<KeyValue>,
+        records: Records,
         representation: Representation,
     ) -> Result<RestResponse, Status> {
         let mut encoder =

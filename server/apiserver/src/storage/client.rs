@@ -149,8 +149,8 @@ impl StorageClient {
             key: Bytes::copy_from_slice(key.as_bytes()),
             ..RangeRequest::default()
         };
-        let found = self.range(snapshot, &request)?;
-        Ok(found.records.into_iter().next().map(StoredObject::from))
+        let mut found = self.range(snapshot, &request)?;
+        Ok(found.records.next().map(StoredObject::from))
     }
 
     pub(crate) fn range(
@@ -202,7 +202,7 @@ impl StorageClient {
             range_end: end_of_prefix(prefix),
             ..RangeRequest::default()
         };
-        Ok(self.range(snapshot, &request)?.records)
+        Ok(self.range(snapshot, &request)?.records.collect())
     }
 
     /// Returns the objects with these keys at a revision.
@@ -219,11 +219,11 @@ impl StorageClient {
                 revision,
                 ..RangeRequest::default()
             };
-            records.append(&mut self.range(snapshot, &request)?.records);
+            records.extend(self.range(snapshot, &request)?.records);
         }
         Ok(RangeResponse {
             count: i64::try_from(records.len()).unwrap_or(i64::MAX),
-            records,
+            records: Box::new(records.into_iter()),
             has_more: false,
         })
     }
@@ -243,8 +243,7 @@ impl StorageClient {
         };
         loop {
             let found = self.range(snapshot, &request)?;
-            found.records.iter().for_each(&mut visit);
-            match found.records.last() {
+            match found.records.inspect(&mut visit).reduce(|_, next| next) {
                 Some(last) if found.has_more => request.key = next_key(&last.key),
                 _ => return Ok(()),
             }

@@ -10,7 +10,7 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use super::client::StorageClient;
 use super::codec::{Encoded, Object, StoredObject};
-use super::{Event, KeyValue, codec};
+use super::{Event, Records, codec};
 
 /// The timeout of one webhook call.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,13 +41,15 @@ impl StorageClient {
     pub(crate) async fn convert_records(
         &self,
         resource: &ApiResource,
-        records: &mut [KeyValue],
-    ) -> Result<(), Status> {
+        records: Records,
+    ) -> Result<Records, Status> {
         let Some(webhook) = resource.webhook() else {
-            return Ok(());
+            return Ok(records);
         };
+        let mut records: Vec<_> = records.collect();
         let values = records.iter_mut().map(|record| &mut record.value).collect();
-        Box::pin(self.convert(webhook, resource, values)).await
+        Box::pin(self.convert(webhook, resource, values)).await?;
+        Ok(Box::new(records.into_iter()))
     }
 
     /// Converts the values in events to the version of `resource`. Afterwards, a deletion has its previous value,

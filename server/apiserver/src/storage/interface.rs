@@ -126,10 +126,14 @@ pub struct RangeRequest {
     pub count_only: bool,
 }
 
+/// Key-value pairs in key order. An implementation can convert each one when it is consumed, so that a long list
+/// loads every object into the CPU cache only once.
+pub type Records = Box<dyn DoubleEndedIterator<Item = KeyValue> + Send + Sync>;
+
 /// The result of a [`RangeRequest`].
 pub struct RangeResponse {
-    /// The key-value pairs, in key order.
-    pub records: Vec<KeyValue>,
+    /// The key-value pairs.
+    pub records: Records,
     /// The number of keys in the range, regardless of the limit.
     pub count: i64,
     /// Whether the limit cut off any keys.

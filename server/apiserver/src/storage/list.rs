@@ -79,13 +79,13 @@ impl StorageClient {
         };
         let mut matched = Vec::new();
         loop {
-            let mut page = match &keys {
+            let page = match &keys {
                 Some(keys) => self.get_many(snapshot, keys, query.revision)?,
                 None => self.range(snapshot, &request)?,
             };
-            let records = &mut page.records;
-            self.convert_records(resource, records).await?;
-            for (index, record) in page.records.iter().enumerate() {
+            let records = self.convert_records(resource, page.records).await?;
+            let records: Vec<_> = records.collect();
+            for (index, record) in records.iter().enumerate() {
                 if index % YIELD_EVERY == YIELD_EVERY - 1 {
                     tokio::task::yield_now().await;
                 }
@@ -93,12 +93,12 @@ impl StorageClient {
                     continue;
                 }
                 matched.push(record.clone());
-                let is_last = index + 1 == page.records.len() && !page.has_more;
+                let is_last = index + 1 == records.len() && !page.has_more;
                 if limit > 0 && matched.len() as i64 == limit && !is_last {
                     return Ok((matched, true));
                 }
             }
-            match page.records.last() {
+            match records.last() {
                 Some(last) if page.has_more => request.key = next_key(&last.key),
                 _ => return Ok((matched, false)),
             }

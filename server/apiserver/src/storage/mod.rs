@@ -21,7 +21,7 @@ pub(crate) mod txn;
 
 pub use self::errors::StorageError;
 pub use self::interface::{
-    Event, KeyRange, KeyValue, KeyVersion, RangeRequest, RangeResponse, Snapshot, Storage,
+    Event, KeyRange, KeyValue, KeyVersion, RangeRequest, RangeResponse, Records, Snapshot, Storage,
     WatchClosed, WatchRequest, WatchResponse, Watcher,
 };
 pub use self::txn::{Compare, Op, Txn};

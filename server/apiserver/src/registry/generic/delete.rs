@@ -166,6 +166,7 @@ impl Registry {
             remaining: None,
         };
         // As in kube-apiserver, the response has the objects as they were listed.
+        let records = Box::new(records.into_iter());
         let mut response = list.response(records, &request.output).await?;
         response.warnings.extend(delete_options.warning(resource));
         Ok(response)

@@ -11,9 +11,9 @@ use crate::error;
 use crate::registry::Registry;
 use crate::request::Request;
 use crate::response::{List, RestResponse};
-use crate::storage::RangeRequest;
 use crate::storage::keys::end_of_prefix;
 use crate::storage::list::ListQuery;
+use crate::storage::{RangeRequest, Records};
 
 impl Registry {
     /// Handles a list.
@@ -50,7 +50,7 @@ impl Registry {
             ),
             _ => error,
         };
-        let (records, has_more, remaining) = if predicate.selector.is_everything() {
+        let (mut records, has_more, remaining) = if predicate.selector.is_everything() {
             let range = RangeRequest {
                 key: Bytes::copy_from_slice(from.key.as_bytes()),
                 range_end: end_of_prefix(&prefix),
@@ -59,15 +59,10 @@ impl Registry {
                 ..RangeRequest::default()
             };
             let found = self.storage.range(&snapshot, &range);
-            let mut found = found.map_err(map_expired)?;
-            let records = &mut found.records;
-            self.storage.convert_records(resource, records).await?;
-            let remaining = found.count - found.records.len() as i64;
-            (
-                found.records,
-                found.has_more,
-                found.has_more.then_some(remaining),
-            )
+            let found = found.map_err(map_expired)?;
+            let records = self.storage.convert_records(resource, found.records);
+            let remaining = found.has_more.then_some(found.count - limit);
+            (records.await?, found.has_more, remaining)
         } else {
             let query = ListQuery {
                 resource,
@@ -82,16 +77,19 @@ impl Registry {
                 .list_matching(&snapshot, &query)
                 .await
                 .map_err(map_expired)?;
-            (records, has_more, None)
+            (Box::new(records.into_iter()) as Records, has_more, None)
         };
-        let last = records.last().filter(|_| has_more);
+        let last = has_more.then(|| records.next_back()).flatten();
         let list = List {
             resource,
             revision,
-            token: last.map(|last| continue_token(&last.key, revision, &prefix)),
+            token: last
+                .as_ref()
+                .map(|last| continue_token(&last.key, revision, &prefix)),
             remaining,
         };
-        list.response(records, &request.output).await
+        list.response(Box::new(records.chain(last)), &request.output)
+            .await
     }
 }
 
