@@ -46,6 +46,14 @@ pub(crate) fn items_mut<'a>(
     fields.flat_map(move |fields| objects_mut(fields, name))
 }
 
+/// Appends to a list, and creates it if it is missing.
+pub(crate) fn push(list: &mut Value, item: Value) {
+    match list.as_array_mut() {
+        Some(items) => items.push(item),
+        None => *list = Value::Array(vec![item]),
+    }
+}
+
 /// Returns the finalizers of an object.
 pub(crate) fn finalizers(object: &Value) -> Vec<&str> {
     let list = object["metadata"]["finalizers"].as_array();

@@ -22,37 +22,68 @@ pub enum AuthorizationMode {
     Webhook,
 }
 
-/// The admission plugins that Holdfast implements and that can be disabled.
+/// The admission plugins that Holdfast implements, in upstream's order: its default ones, and NodeRestriction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the names are upstream's")]
 pub enum AdmissionPlugin {
+    NamespaceLifecycle,
+    LimitRanger,
+    ServiceAccount,
+    NodeRestriction,
+    TaintNodesByCondition,
+    PodSecurity,
+    Priority,
+    DefaultTolerationSeconds,
+    DefaultStorageClass,
+    StorageObjectInUseProtection,
+    /// Has nothing to do, as in upstream by default: PodGroups are not served.
+    PodGroupProtection,
+    PersistentVolumeClaimResize,
+    RuntimeClass,
     CertificateApproval,
     CertificateSigning,
-    CertificateSubjectRestriction,
     ClusterTrustBundleAttest,
-    DefaultTolerationSeconds,
-    LimitRanger,
-    NodeRestriction,
-    Priority,
+    CertificateSubjectRestriction,
+    DefaultIngressClass,
+    PodTopologyLabels,
+    NodeDeclaredFeatureValidator,
+    PodResizeValidator,
+    MutatingAdmissionPolicy,
+    MutatingAdmissionWebhook,
+    ValidatingAdmissionPolicy,
+    ValidatingAdmissionWebhook,
     ResourceQuota,
-    ServiceAccount,
-    StorageObjectInUseProtection,
 }
 
 impl AdmissionPlugin {
     /// All plugins.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 26] = [
+        Self::NamespaceLifecycle,
+        Self::LimitRanger,
+        Self::ServiceAccount,
+        Self::NodeRestriction,
+        Self::TaintNodesByCondition,
+        Self::PodSecurity,
+        Self::Priority,
+        Self::DefaultTolerationSeconds,
+        Self::DefaultStorageClass,
+        Self::StorageObjectInUseProtection,
+        Self::PodGroupProtection,
+        Self::PersistentVolumeClaimResize,
+        Self::RuntimeClass,
         Self::CertificateApproval,
         Self::CertificateSigning,
-        Self::CertificateSubjectRestriction,
         Self::ClusterTrustBundleAttest,
-        Self::DefaultTolerationSeconds,
-        Self::LimitRanger,
-        Self::NodeRestriction,
-        Self::Priority,
+        Self::CertificateSubjectRestriction,
+        Self::DefaultIngressClass,
+        Self::PodTopologyLabels,
+        Self::NodeDeclaredFeatureValidator,
+        Self::PodResizeValidator,
+        Self::MutatingAdmissionPolicy,
+        Self::MutatingAdmissionWebhook,
+        Self::ValidatingAdmissionPolicy,
+        Self::ValidatingAdmissionWebhook,
         Self::ResourceQuota,
-        Self::ServiceAccount,
-        Self::StorageObjectInUseProtection,
     ];
 }
 
@@ -127,6 +158,10 @@ pub struct AuthOptions {
     pub authorization_webhook: Option<PathBuf>,
     /// The disabled admission plugins.
     pub disabled_plugins: Vec<AdmissionPlugin>,
+    /// The `AdmissionConfiguration`, which configures PodSecurity.
+    pub admission_config: Option<PathBuf>,
+    /// Whether pods may have privileged containers.
+    pub allow_privileged: bool,
     /// The audit log, if enabled.
     pub audit: Option<AuditOptions>,
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use holdfast_machinery::admission::podsecurity;
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody, Serve};
 use holdfast_net::offload::Offload;
@@ -10,6 +11,7 @@ use http::Response;
 use tokio::sync::watch;
 
 use crate::admission::Admission;
+use crate::admission::plugin::podsecurity::load_configuration;
 use crate::audit::{Audit, Backend};
 use crate::authentication::{Authenticator, TokenAuthenticators};
 use crate::authorization::Authorizer;
@@ -17,9 +19,8 @@ use crate::controllers;
 use crate::controllers::bootstrap::BootstrapState;
 use crate::discovery::ResourceSetCache;
 use crate::endpoints::Handler;
-use crate::endpoints::handlers::MAX_CONCURRENT_LARGE_REQUESTS;
 use crate::endpoints::ui::UiHandler;
-use crate::flowcontrol::FlowControl;
+use crate::flowcontrol::{FlowControl, MAX_CONCURRENT_LARGE_REQUESTS};
 use crate::flowcontrol::decode_budget::DecodeBudget;
 use crate::metrics::Metrics;
 use crate::options::{AuthOptions, Host, Options};
@@ -33,6 +34,7 @@ pub struct AuthConfig {
     options: AuthOptions,
     tokens: TokenAuthenticators,
     authorization_webhook: Option<Webhook>,
+    pod_security: podsecurity::Configuration,
     audit: Option<Audit>,
 }
 
@@ -53,6 +55,7 @@ impl AuthConfig {
         Ok(Self {
             tokens: TokenAuthenticators::open(&options)?,
             authorization_webhook: webhook.transpose()?,
+            pod_security: options.admission_config.as_deref().map(load_configuration).transpose()?.unwrap_or_default(),
             audit: options
                 .audit
                 .as_ref()
@@ -107,6 +110,7 @@ impl ApiServer {
                 authorizer.clone(),
                 resource_sets.clone(),
                 auth_options.clone(),
+                auth.pod_security,
             ),
             options,
             auth_options: auth_options.clone(),

@@ -22,15 +22,15 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
+use crate::flowcontrol::MAX_CONCURRENT_LARGE_REQUESTS;
 use crate::flowcontrol::decode_budget::DecodeBudget;
 use crate::options::load_file;
 
 /// The maximum size of a response.
 const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
-/// How many concurrent requests may depend on one webhook, and how many of them may be large.
+/// How many concurrent requests may depend on one webhook.
 const MAX_SEATS: usize = 200;
-const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
 
 /// The capacity of the client cache, as in upstream.
 const MAX_CACHED_CLIENTS: usize = 200;
@@ -47,7 +47,7 @@ pub(crate) trait ServiceResolver: Sync {
 pub(crate) struct Webhooks(Mutex<HashMap<String, Arc<Webhook>>>);
 
 impl Webhooks {
-    /// Returns the client for the `clientConfig` of a CRD.
+    /// Returns the client for a `clientConfig`.
     pub(crate) fn get(&self, client: &Value) -> Arc<Webhook> {
         let name = client.to_string();
         let mut cache = self.0.lock();
@@ -203,7 +203,7 @@ impl Webhook {
         resolver: &dyn ServiceResolver,
         timeout: Duration,
     ) -> Result<Value, String> {
-        self.send(resolver, timeout, &self.path, Bytes::new()).await
+        self.send(resolver, (timeout, MAX_RESPONSE_BYTES), &self.path, Bytes::new()).await
     }
 
     /// Like [`Webhook::call`], but takes a seat first. Any client can trigger these calls, so their concurrency is
@@ -233,23 +233,34 @@ impl Webhook {
         timeout: Duration,
         request: &impl Serialize,
     ) -> Result<Value, String> {
+        self.call_with_limit(resolver, timeout, request, MAX_RESPONSE_BYTES).await
+    }
+
+    /// Like [`Webhook::call`], with another limit on the size of the response.
+    pub(crate) async fn call_with_limit(
+        &self,
+        resolver: &dyn ServiceResolver,
+        timeout: Duration,
+        request: &impl Serialize,
+        max_response_bytes: usize,
+    ) -> Result<Value, String> {
         let body = serde_json::to_vec(request).map_err(|error| error.to_string())?;
         let separator = if self.path.contains('?') { '&' } else { '?' };
         let path = format!("{}{separator}timeout={}s", self.path, timeout.as_secs());
-        self.send(resolver, timeout, &path, body.into()).await
+        self.send(resolver, (timeout, max_response_bytes), &path, body.into()).await
     }
 
     /// Sends a POST, or a GET if the body is empty.
     async fn send(
         &self,
         resolver: &dyn ServiceResolver,
-        timeout: Duration,
+        limits: (Duration, usize),
         path: &str,
         body: Bytes,
     ) -> Result<Value, String> {
         let method = if body.is_empty() { "Get" } else { "Post" };
         let response = self
-            .round_trip(resolver, timeout, path, body)
+            .round_trip(resolver, limits, path, body)
             .await
             .map_err(|error| format!("{method} \"https://{}{path}\": {error}", self.authority))?;
         if !response.status().is_success() {
@@ -262,7 +273,7 @@ impl Webhook {
     async fn round_trip(
         &self,
         resolver: &dyn ServiceResolver,
-        timeout: Duration,
+        (timeout, max_response_bytes): (Duration, usize),
         path: &str,
         body: Bytes,
     ) -> Result<Response<Bytes>, String> {
@@ -292,7 +303,7 @@ impl Webhook {
             .body(body)
             .map_err(|error| error.to_string())?;
         self.client()?
-            .send(request, timeout, MAX_RESPONSE_BYTES)
+            .send(request, timeout, max_response_bytes)
             .await
             .map_err(|error| error.to_string())
     }

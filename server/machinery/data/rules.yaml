@@ -550,21 +550,16 @@ admissionregistration.k8s.io/MutatingWebhookConfiguration:
 admissionregistration.k8s.io/ValidatingWebhookConfiguration:
   - {check: webhooks}
 admissionregistration.k8s.io/ValidatingAdmissionPolicy:
-  - {at: spec.matchConstraints, required: ""}
-  - {at: spec.failurePolicy, oneOf: [Fail, Ignore]}
-  - {at: "spec.validations[].expression", required: expression is not specified}
-  - {at: "spec.variables[].name", required: name is not specified}
-  - {at: "spec.variables[].expression", required: expression is not specified}
+  - {check: validatingPolicy}
 admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding:
   - {at: spec.policyName, required: "", check: subdomain}
-  - {at: spec.validationActions, required: ""}
-  - {at: "spec.validationActions[]", oneOf: [Audit, Deny, Warn]}
+  - {check: validatingBinding}
 admissionregistration.k8s.io/MutatingAdmissionPolicy:
-  - {at: spec.matchConstraints, required: ""}
-  - {at: spec.failurePolicy, oneOf: [Fail, Ignore]}
-  - {at: spec.reinvocationPolicy, oneOf: [IfNeeded, Never]}
+  - {check: mutatingPolicy}
+  - {at: spec.reinvocationPolicy, required: "", oneOf: [IfNeeded, Never]}
 admissionregistration.k8s.io/MutatingAdmissionPolicyBinding:
   - {at: spec.policyName, required: "", check: subdomain}
+  - {check: mutatingBinding}
 flowcontrol.apiserver.k8s.io/FlowSchema:
   - {at: spec.matchingPrecedence, least: 1, says: must be a positive value}
   - {at: spec.matchingPrecedence, most: 10000, says: must not be greater than 10000}

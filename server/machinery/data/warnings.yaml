@@ -8,8 +8,6 @@ Pod warnings:
   - {check: appArmorProfiles}
   - {check: podName}
   - {check: PodTemplateSpec warnings}
-Namespace warnings:
-  - {at: metadata.labels, check: podSecurityLabels}
 PodTemplate warnings:
   - {at: template, check: PodTemplateSpec warnings}
 Pod status warnings:

@@ -9,8 +9,9 @@
 //! 1. [`json`], [`meta`], [`resource`], [`regexp`], `strfmt`: values and their string formats;
 //! 2. [`scheme`]: API resources, their schemas and their defaults;
 //! 3. [`selector`], [`serializer`], `pruning`, [`conversion`], [`patch`], [`printers`], [`openapi`], [`discovery`];
-//! 4. [`validation`], [`cel`], [`auth`], [`admission`];
-//! 5. [`apiextensions`], [`fieldmanager`], [`strategy`].
+//! 4. [`validation`], [`cel`], [`auth`];
+//! 5. [`apiextensions`], [`fieldmanager`];
+//! 6. [`admission`], [`strategy`].
 
 pub mod admission;
 pub mod apiextensions;

@@ -1,6 +1,8 @@
 //! The entry points of validation, like `Validate` and `ValidateUpdate` of upstream's REST strategies. They combine
-//! [`crate::validation`] with the validation of CRDs and custom resources in [`crate::apiextensions`].
+//! [`crate::validation`] with the validation of CRDs and custom resources in [`crate::apiextensions`], and of the
+//! expressions in [`crate::admission`].
 
+use crate::admission;
 use crate::apiextensions::{self, crd};
 use crate::json::Value;
 use crate::meta::status::FieldError;
@@ -16,6 +18,8 @@ pub fn validate_create(resource: &ApiResource, object: &Value) -> Vec<FieldError
     let mut errors = errors.into_errors();
     if let Some(custom) = &resource.custom {
         errors.extend(apiextensions::validate_custom_resource(custom, object));
+    } else if resource.group == admission::GROUP {
+        errors.extend(admission::compile_errors(&resource.kind, object, false));
     }
     errors
 }
@@ -46,6 +50,10 @@ pub fn validate_update(
             old,
             subresource,
         ));
+    } else if resource.group == admission::GROUP
+        && ["spec", "webhooks"].iter().any(|field| new[field] != old[field])
+    {
+        errors.extend(admission::compile_errors(&resource.kind, new, true));
     }
     errors
 }

@@ -11,16 +11,10 @@ use serde_json::json;
 use super::values::Values;
 use super::{ConfigError, optional_path};
 
-/// kube-apiserver's admission plugins that Holdfast does not implement. Disabling them is accepted.
-const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit NamespaceAutoProvision NamespaceExists LimitPodHardAntiAffinityTopology TaintNodesByCondition \
-    AlwaysPullImages ImagePolicyWebhook PodSecurity PodNodeSelector PodTolerationRestriction EventRateLimit \
-    ExtendedResourceToleration DefaultStorageClass PodGroupProtection OwnerReferencesPermissionEnforcement \
-    PersistentVolumeClaimResize RuntimeClass DefaultIngressClass DenyServiceExternalIPs PodTopologyLabels \
-    NodeDeclaredFeatureValidator PodResizeValidator MutatingAdmissionPolicy MutatingAdmissionWebhook ValidatingAdmissionPolicy \
-    ValidatingAdmissionWebhook AlwaysDeny";
-
-/// The admission plugin that cannot be disabled.
-const ALWAYS_ON_PLUGIN: &str = "NamespaceLifecycle";
+/// kube-apiserver's optional admission plugins, which Holdfast does not implement. Disabling them is accepted.
+const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit NamespaceAutoProvision NamespaceExists LimitPodHardAntiAffinityTopology \
+    AlwaysPullImages ImagePolicyWebhook PodNodeSelector PodTolerationRestriction EventRateLimit \
+    ExtendedResourceToleration OwnerReferencesPermissionEnforcement DenyServiceExternalIPs AlwaysDeny";
 
 fn invalid_value(values: &Values, flag: &str, value: &str, expected: &str) -> ConfigError {
     ConfigError::InvalidValue {
@@ -96,6 +90,8 @@ pub(super) fn api_auth(values: &Values) -> Result<AuthOptions, ConfigError> {
         modes,
         authorization_webhook,
         disabled_plugins: disabled(values)?,
+        admission_config: path("admission-control-config-file"),
+        allow_privileged: values.boolean("allow-privileged"),
         audit: path("audit-log-path").map(|file| AuditOptions {
             path: file,
             policy: path("audit-policy-file"),
@@ -138,7 +134,7 @@ fn disabled(values: &Values) -> Result<Vec<AdmissionPlugin>, ConfigError> {
     let enabled = values.list("enable-admission-plugins");
     if let Some(name) = enabled
         .iter()
-        .find(|name| *name != ALWAYS_ON_PLUGIN && !names.contains(name))
+        .find(|name| !names.contains(name))
     {
         return Err(invalid_value(
             values,
@@ -152,6 +148,10 @@ fn disabled(values: &Values) -> Result<Vec<AdmissionPlugin>, ConfigError> {
         require(
             !enabled.contains(&name),
             &format!("the admission plugin {name} is both enabled and disabled"),
+        )?;
+        require(
+            name != "NamespaceLifecycle",
+            "the admission plugin NamespaceLifecycle cannot be disabled",
         )?;
         match names.iter().position(|plugin| *plugin == name) {
             Some(index) => disabled.push(AdmissionPlugin::ALL[index]),

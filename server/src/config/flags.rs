@@ -143,6 +143,8 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "requestheader-extra-headers-prefix" List, "X-Remote-Extra-" Supported "Prefixes of request headers with extra user attributes.";
     "enable-admission-plugins" List, "" Supported "Admission plugins that must be enabled. All supported ones are by default; others are rejected.";
     "disable-admission-plugins" List, "" Supported "Admission plugins to disable, such as ServiceAccount.";
+    "admission-control-config-file" Str, "" Supported "File with an AdmissionConfiguration that sets the defaults and exemptions of PodSecurity.";
+    "allow-privileged" Bool, "true" Supported "Allow privileged containers. Unlike in kube-apiserver, this is the default.";
     "service-cluster-ip-range" Str, "10.96.0.0/12" Supported "IPv4 CIDR for Service cluster IPs. Must be the same on all members.";
     "audit-log-path" Str, "" Supported "Path of the audit log, or - for standard output.";
     "audit-policy-file" Str, "" Supported "File with the audit Policy. By default, each request is logged in one line.";

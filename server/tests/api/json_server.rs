@@ -1,6 +1,5 @@
 //! A small HTTPS server that exchanges JSON, used as a webhook or an OIDC issuer.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -27,9 +26,16 @@ impl JsonServer {
     pub(crate) fn start(
         handler: impl Fn(&str, &str, &Value) -> Value + Send + Sync + 'static,
     ) -> Self {
+        Self::start_raw(move |url, path, body| http::Response::new(handler(url, path, body).to_string()))
+    }
+
+    /// Like [`Self::start`], with control over the whole response. Each call has its own thread, so it may block.
+    pub(crate) fn start_raw(
+        handler: impl Fn(&str, &str, &Value) -> http::Response<String> + Send + Sync + 'static,
+    ) -> Self {
         let dir = TempDir::new().unwrap();
         let ca = CertificateAuthority::new(dir.path(), "ca");
-        ca.issue("hook", &["127.0.0.1"]);
+        ca.issue("hook", &["127.0.0.1", "hook.default.svc"]);
         let identity = Identity {
             certificate: ca.file("hook.crt").into(),
             key: ca.file("hook.key").into(),
@@ -54,10 +60,9 @@ impl JsonServer {
                 let (head, body) = request.into_parts();
                 let body = serde_json::from_slice(&body.collect().await.unwrap().to_bytes())
                     .unwrap_or_default();
-                let response = shared.1(&shared.0, &head.uri.to_string(), &body);
-                Ok::<_, Infallible>(http::Response::new(Full::new(Bytes::from(
-                    response.to_string(),
-                ))))
+                let call = move || shared.1(&shared.0, &head.uri.to_string(), &body);
+                let response = tokio::task::spawn_blocking(call).await;
+                response.map(|response| response.map(|body| Full::new(Bytes::from(body))))
             }
         });
         let (stop, stopped) = oneshot::channel();
@@ -73,12 +78,20 @@ impl JsonServer {
                 });
             }
         });
-        let thread = std::thread::spawn(move || drop(runtime.block_on(stopped)));
+        let thread = std::thread::spawn(move || {
+            let _ = runtime.block_on(stopped);
+            runtime.shutdown_background();
+        });
         Self {
             url,
             dir,
             running: Some((stop, thread)),
         }
+    }
+
+    /// Returns the server's own PEM-encoded certificate.
+    pub(crate) fn certificate_pem(&self) -> String {
+        std::fs::read_to_string(self.dir.path().join("hook.crt")).unwrap()
     }
 
     /// Returns the PEM-encoded CA certificate.

@@ -149,14 +149,14 @@ fn a_strict_patch_with_unknown_or_duplicate_fields_is_rejected() {
 #[test]
 fn an_object_without_effect_is_accepted_with_a_warning() {
     let api = Api::shared();
-    let hooks = json!({ "metadata": { "name": "readers" } });
-    let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations";
-    let response = api.send(&post(path, &hooks));
+    let level = json!({ "metadata": { "name": "readers" }, "spec": { "type": "Exempt" } });
+    let path = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations";
+    let response = api.send(&post(path, &level));
     response.ok(201);
     assert_eq!(
         response.warnings(),
         [
-            r#"299 - "ValidatingWebhookConfiguration has no effect yet: no policy is enforced and no webhook is called""#
+            r#"299 - "PriorityLevelConfiguration has no effect yet: each user gets the same share of the server""#
         ]
     );
     assert!(
@@ -560,21 +560,5 @@ fn unsorted_managed_fields_from_a_client_still_lose_changed_fields() {
     assert_eq!(
         managed_fields[1]["fieldsV1"],
         json!({ "f:data": { "f:a": {} } })
-    );
-}
-
-#[test]
-fn a_pod_security_label_gets_a_warning_that_it_is_not_enforced() {
-    let labels = json!({ "pod-security.kubernetes.io/enforce": "restricted" });
-    let namespace = json!({ "metadata": { "name": "restricted", "labels": labels } });
-    let response = Api::shared().send(&post("/api/v1/namespaces", &namespace));
-    response.ok(201);
-    assert!(
-        response
-            .warnings()
-            .iter()
-            .any(|text| text.contains("has no effect")),
-        "{:?}",
-        response.warnings()
     );
 }

@@ -21,7 +21,7 @@ use crate::BoxFuture;
 use crate::tls::Tls;
 
 /// The maximum number of idle connections that are kept for each address.
-const MAX_IDLE_CONNECTIONS: usize = 8;
+const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// An error of [`HttpClient::send`].
 #[derive(Debug, thiserror::Error)]

@@ -33,6 +33,9 @@ pub const MAX_BUFFERED_BYTES: usize = 32 * 1024 * 1024;
 const MAX_OBJECT_BYTES: usize = 1024 * 1024;
 const MAX_STRING_BYTES: usize = 2048;
 
+/// The maximum size of an annotation from admission.
+const MAX_ANNOTATION_BYTES: usize = 16 * 1024;
+
 /// How long shutdown waits for queued events.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -164,6 +167,19 @@ impl AuditContext {
         }
     }
 
+    /// Adds the annotations of admission. They cannot replace earlier ones, such as the authorization decision.
+    pub(crate) fn record_admission(&mut self, annotations: Vec<(String, String)>) {
+        let Some(pending) = &mut self.0 else { return };
+        for (name, value) in annotations {
+            // A patch can contain secrets, so it is logged only together with the request body.
+            let is_hidden = name.starts_with("patch.webhook.") && pending.config.level < Level::Request;
+            if !is_hidden && pending.event["annotations"].get(truncate(&name)).is_none() {
+                let value = &value[..value.floor_char_boundary(MAX_ANNOTATION_BYTES)];
+                pending.event["annotations"][truncate(&name)] = value.into();
+            }
+        }
+    }
+
     pub(crate) fn record_impersonation(&mut self, user: &UserInfo) {
         if let Some(pending) = &mut self.0 {
             pending.event["impersonatedUser"] = Value::from_serialize(user);
@@ -229,9 +245,10 @@ impl AuditContext {
                     .as_ref()
                     .map_or("", |object_ref| &object_ref.name),
             );
+            let (code, reason) = error.code_and_reason();
             pending.event["responseStatus"] = json!({
-                "metadata": {}, "status": "Failure", "reason": error.reason.name(), "message": truncate(&error.message),
-                "code": error.reason.code(),
+                "metadata": {}, "status": "Failure", "reason": truncate(reason), "message": truncate(&error.message),
+                "code": code,
             });
         }
     }

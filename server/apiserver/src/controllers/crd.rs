@@ -53,6 +53,7 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
 async fn delete_all(registry: &Registry, resource: &Arc<ApiResource>) -> Result<bool, Status> {
     let delete_options = DeleteOptions {
         policy: Some("Background".to_owned()),
+        skips_admission: true,
         ..DeleteOptions::default()
     };
     let snapshot = registry.storage.snapshot();

@@ -1,4 +1,4 @@
-//! The PV and PVC protection controller: removes the protection finalizer once a volume or claim is no longer in use.
+//! The protection controller: removes the finalizer of a volume, a claim or an attributes class that is not in use.
 
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
@@ -8,6 +8,7 @@ use super::graph::Graph;
 use crate::admission::plugin::storageobjectinuseprotection::protection_finalizer;
 use crate::meta;
 use crate::registry::Registry;
+use crate::storage::{KeyValue, codec};
 
 /// Removes the protection finalizer of a terminating object. Returns false if the object is still in use.
 pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Result<bool, Status> {
@@ -18,7 +19,10 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         return Ok(true);
     };
     let metadata = &object.metadata;
-    let (resource, is_used) = if metadata.namespace.is_empty() {
+    let (resource, is_used) = if object.kind == "VolumeAttributesClass" {
+        let resource = meta::builtin("storage.k8s.io", "v1", "volumeattributesclasses");
+        (resource, is_class_used(registry, &metadata.name).await?)
+    } else if metadata.namespace.is_empty() {
         let resource = meta::builtin("", "v1", "persistentvolumes");
         let found = registry.storage.get(key)?;
         let found = found.map(|found| found.value(resource)).transpose()?;
@@ -44,6 +48,25 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         return Ok(false);
     }
     garbagecollector::remove_finalizer(registry, resource, metadata, finalizer).await
+}
+
+/// Returns whether a volume or a claim has a VolumeAttributesClass, or is being changed to it.
+async fn is_class_used(registry: &Registry, class: &str) -> Result<bool, Status> {
+    let (snapshot, mut is_used) = (registry.storage.snapshot(), false);
+    for plural in ["persistentvolumes", "persistentvolumeclaims"] {
+        let resource = meta::builtin("", "v1", plural);
+        let visit = |record: &KeyValue| {
+            // An object that cannot be read may use it.
+            is_used |= codec::decode(&record.value, record.mod_revision, resource).map_or(true, |object| {
+                let status = &object["status"];
+                object["spec"]["volumeAttributesClassName"] == class
+                    || status["currentVolumeAttributesClassName"] == class
+                    || status["modifyVolumeStatus"]["targetVolumeAttributesClassName"] == class
+            });
+        };
+        registry.storage.for_each(&snapshot, &resource.key("", ""), visit).await?;
+    }
+    Ok(is_used)
 }
 
 /// Returns whether a pod uses a claim. An unscheduled pod does not, because no kubelet starts a pod whose claim is

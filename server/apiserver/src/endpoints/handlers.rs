@@ -20,9 +20,10 @@ use super::filters::RequestContext;
 use crate::authentication::preconditions::AuthContext;
 use crate::discovery::{ResourceSet, documents};
 use crate::error::{method_not_allowed, path_not_found};
-use crate::flowcontrol::{RequestClass, Seat};
+use crate::flowcontrol::{FlowControl, RequestClass, Seat};
 use crate::registry::apiextensions::customresource::check_crd_current;
 use crate::request::path::{Path, Target};
+use crate::request::recorder::Recorder;
 use crate::request::{Request, negotiation, options};
 use crate::response::RestResponse;
 use crate::storage::StorageError;
@@ -41,8 +42,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Requests with a body of at least this size run on dedicated threads, so that they do not block other connections.
 const LARGE_BODY_BYTES: usize = 64 * 1024;
 
-/// How many large requests run concurrently, and how long others may be queued.
-pub(crate) const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
+/// How long a large request may wait for a thread.
 const LARGE_REQUEST_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a request is attempted while its CRD keeps changing.
@@ -117,7 +117,7 @@ impl Handler {
         let std::borrow::Cow::Borrowed(verb) = info.verb else {
             return Err(method_not_allowed());
         };
-        let request = Request {
+        let mut request = Request {
             auth: auth.clone(),
             verb,
             output: negotiation::negotiate(headers, &resource, target, query, self.storage.now())?,
@@ -126,16 +126,23 @@ impl Handler {
             query: query.clone(),
             headers: headers.clone(),
             body: Bytes::new(),
+            is_internal: false,
+            bulkhead: None,
+            recorder: Recorder::default(),
         };
+        if !info.is_read() {
+            request.bulkhead = self.registry.admission.bulkhead(&request);
+            request.recorder = Recorder::new();
+        }
         self.handle_resource_request(request, context).await
     }
 
     /// Waits for a flow control seat for a resource request.
-    async fn seat(
-        &self,
+    async fn seat<'a>(
+        flow_control: &'a FlowControl,
         request: &Request,
         context: &RequestContext<'_>,
-    ) -> Result<Seat<'_>, Status> {
+    ) -> Result<Seat<'a>, Status> {
         let is_resumed = request.query.contains("resourceVersion")
             && !request.query.contains("sendInitialEvents");
         let class = match request.verb {
@@ -146,7 +153,7 @@ impl Handler {
             _ if request.body.len() >= LARGE_BODY_BYTES => RequestClass::LargeWrite,
             _ => RequestClass::Write,
         };
-        self.flow_control
+        flow_control
             .seat(
                 &request.auth.user,
                 context.peer.address.ip(),
@@ -171,7 +178,7 @@ impl Handler {
             // An administrator may start thousands of watches concurrently, which is more than the queue holds.
             let seat = match request.auth.user.is_in_group(MASTERS_GROUP) {
                 true => None,
-                false => Some(self.seat(&request, context).await?),
+                false => Some(Self::seat(&self.flow_control, &request, context).await?),
             };
             let budget = seat.as_ref().map(Seat::response_budget).unwrap_or_default();
             return self.registry.watch(&request, budget).await;
@@ -183,14 +190,25 @@ impl Handler {
             }
             request.body = context.body.bytes.clone();
         }
-        // Requests that may wait for a conversion webhook do not take the seats of other requests.
-        let webhook = self.storage.webhooks.for_resource(&request.resource);
-        let seat = match &webhook {
-            Some(webhook) => flowcontrol::try_seat(&webhook.seats)?,
-            None => self.seat(&request, context).await?,
+        // Requests that may wait for a webhook do not take the seats of other requests.
+        let (webhook, bulkhead) = (self.storage.webhooks.for_resource(&request.resource), request.bulkhead.clone());
+        let seat = match (&bulkhead, &webhook) {
+            (Some(bulkhead), None) => Self::seat(&bulkhead.flow_control, &request, context).await?,
+            (_, Some(webhook)) => flowcontrol::try_seat(&webhook.seats)?,
+            (None, None) => Self::seat(&self.flow_control, &request, context).await?,
         };
         context.audit_context.record_request(&request);
-        let mut response = self.handle_with_current_crd(&mut request).await?;
+        let response = self.handle_with_current_crd(&mut request).await;
+        let notes = request.recorder.take();
+        context.audit_context.record_admission(notes.annotations);
+        let mut response = match response {
+            Ok(response) => response,
+            Err(error) => {
+                context.error_warnings = notes.warnings;
+                return Err(error);
+            }
+        };
+        response.warnings.extend(notes.warnings);
         context.audit_context.record_response(&request, &response);
         response
             .warnings
@@ -267,9 +285,12 @@ impl Handler {
     ) -> Result<RestResponse, Status> {
         let (handler, runtime) = (self.clone(), Handle::current());
         let webhook = self.storage.webhooks.for_resource(&request.resource);
-        let large_requests = webhook
-            .as_ref()
-            .map_or(&self.large_requests, |webhook| &webhook.large_requests);
+        let bulkhead = request.bulkhead.clone();
+        let large_requests = match (&webhook, &bulkhead) {
+            (Some(webhook), _) => &webhook.large_requests,
+            (None, Some(bulkhead)) => &bulkhead.large_requests,
+            (None, None) => &self.large_requests,
+        };
         let work = move |_: &CancellationFlag| runtime.block_on(handler.registry.handle(&request));
         let result = large_requests
             .run(Some(LARGE_REQUEST_QUEUE_TIMEOUT), work)
@@ -379,7 +400,6 @@ fn find_resource(resource_set: &ResourceSet, target: &Target) -> Result<Arc<ApiR
 fn no_effect_warning(resource: &ApiResource) -> Option<String> {
     let missing = match resource.group.as_str() {
         "flowcontrol.apiserver.k8s.io" => "each user gets the same share of the server",
-        "admissionregistration.k8s.io" => "no policy is enforced and no webhook is called",
         "apiregistration.k8s.io" => "no request is forwarded",
         _ => return None,
     };

@@ -16,13 +16,19 @@ use holdfast_machinery::auth::{
     ANONYMOUS_USER, MASTERS_GROUP, UserInfo, split_service_account_username,
 };
 use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_net::offload::Offload;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 
+use self::decode_budget::DecodeBudget;
+
 /// The concurrency limits of a priority level. Established watches do not count.
 const MAX_READS_IN_FLIGHT: usize = 400;
 const MAX_WRITES_IN_FLIGHT: usize = 200;
+
+/// How many requests with a large body run concurrently, each on a dedicated thread.
+pub(crate) const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
 
 /// The seats of a flow for each [`RequestClass`]. Gets and writes mostly wait for the leader and the disk, while lists
 /// use the CPU. Large writes run on a few threads, of which a flow gets one.
@@ -141,6 +147,24 @@ pub(crate) struct FlowControl {
     /// The queue that all administrators share.
     administrators: Semaphore,
     flows: Mutex<HashMap<String, Arc<Flow>>>,
+}
+
+/// Separate limits for the requests that wait for the same admission webhooks. If one of those hangs, or calls the API
+/// back, the other requests still get their seats, threads and memory.
+pub(crate) struct Bulkhead {
+    pub(crate) flow_control: FlowControl,
+    pub(crate) large_requests: Offload,
+    pub(crate) decode_budget: DecodeBudget,
+}
+
+impl Default for Bulkhead {
+    fn default() -> Self {
+        Self {
+            flow_control: FlowControl::default(),
+            large_requests: Offload::new(MAX_CONCURRENT_LARGE_REQUESTS),
+            decode_budget: DecodeBudget::default(),
+        }
+    }
 }
 
 /// Allows a request to execute until it is dropped.

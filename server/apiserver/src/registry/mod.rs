@@ -3,6 +3,7 @@
 //! `generic` has the code that all resources share. What is specific to a resource is in `<group>/<resource>.rs`: its
 //! [`Strategy`] and its subresources.
 
+pub(crate) mod admissionregistration;
 pub(crate) mod apiextensions;
 pub(crate) mod apps;
 pub(crate) mod authentication;
@@ -21,6 +22,7 @@ use holdfast_machinery::auth::{MASTERS_GROUP, UserInfo};
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
+use self::admissionregistration::validatingadmissionpolicy::ValidatingAdmissionPolicyStrategy;
 use self::apiextensions::customresource::CustomResourceStrategy;
 use self::apiextensions::customresourcedefinition::CrdStrategy;
 use self::apps::deployment::DeploymentStrategy;
@@ -47,6 +49,7 @@ use crate::options::{AuthOptions, Options};
 use crate::request::Request;
 use crate::request::negotiation::MediaTypeOptions;
 use crate::request::path::{Query, Target};
+use crate::request::recorder::Recorder;
 use crate::response::RestResponse;
 use crate::storage::client::StorageClient;
 
@@ -76,6 +79,7 @@ pub(crate) fn strategy_for(resource: &ApiResource) -> &'static dyn Strategy {
         ("", "ResourceQuota") => &ResourceQuotaStrategy,
         ("", "Secret") => &SecretStrategy,
         ("", "Service") => &ServiceStrategy,
+        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy") => &ValidatingAdmissionPolicyStrategy,
         ("apiextensions.k8s.io", "CustomResourceDefinition") => &CrdStrategy,
         ("apps", "Deployment") => &DeploymentStrategy,
         ("batch", "Job") => &JobStrategy,
@@ -130,6 +134,9 @@ impl Registry {
             },
             headers: Arc::default(),
             body: Bytes::new(),
+            is_internal: true,
+            bulkhead: None,
+            recorder: Recorder::default(),
         }
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod info;
 pub(crate) mod negotiation;
 pub(crate) mod options;
 pub(crate) mod path;
+pub(crate) mod recorder;
 
 use std::sync::Arc;
 
@@ -20,7 +21,9 @@ use http::header::USER_AGENT;
 
 use self::negotiation::MediaTypeOptions;
 use self::path::{Query, Target};
+use self::recorder::Recorder;
 use crate::authentication::preconditions::AuthContext;
+use crate::flowcontrol::Bulkhead;
 use crate::meta;
 use crate::storage::predicate::SelectionPredicate;
 
@@ -36,6 +39,11 @@ pub(crate) struct Request {
     pub(crate) output: MediaTypeOptions,
     pub(crate) headers: Arc<HeaderMap>,
     pub(crate) body: Bytes,
+    /// Whether the server makes the request on its own behalf.
+    pub(crate) is_internal: bool,
+    /// Set for a write that may call admission webhooks.
+    pub(crate) bulkhead: Option<Arc<Bulkhead>>,
+    pub(crate) recorder: Recorder,
 }
 
 impl Request {

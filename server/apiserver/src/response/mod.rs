@@ -36,6 +36,7 @@ const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The maximum size of the warnings in one response. Clients reject headers that are too large.
 const MAX_WARNING_BYTES: usize = 4096;
+const MIN_TRUNCATED_WARNING_BYTES: usize = 256;
 
 /// Responses of at least this size are compressed, if the client accepts gzip.
 const MIN_COMPRESSED_BYTES: usize = 128 * 1024;
@@ -210,22 +211,26 @@ impl RestResponse {
             }
             Content::ListChunks(items) => chunked_response(self.code, &JSON, items),
         };
-        let mut sent = Vec::new();
-        let mut length = 0;
-        for warning in self.warnings {
-            length += warning.len();
-            if length > MAX_WARNING_BYTES {
-                break;
-            }
-            if sent.contains(&warning) {
-                continue;
-            }
-            if let Ok(text) = HeaderValue::from_str(&format!("299 - {warning:?}")) {
-                response.headers_mut().append(WARNING, text);
-            }
-            sent.push(warning);
-        }
+        add_warnings(&mut response, &self.warnings);
         response
+    }
+}
+
+/// Adds a `Warning` header for each distinct warning, up to a limit. A warning that exceeds it is truncated.
+pub(crate) fn add_warnings(response: &mut Response<Body>, warnings: &[String]) {
+    let mut remaining = MAX_WARNING_BYTES;
+    for (index, warning) in warnings.iter().enumerate() {
+        if remaining < warning.len().min(MIN_TRUNCATED_WARNING_BYTES) {
+            break;
+        }
+        if warning.is_empty() || warnings[..index].contains(warning) {
+            continue;
+        }
+        let warning = &warning[..warning.floor_char_boundary(remaining)];
+        remaining -= warning.len();
+        if let Ok(text) = HeaderValue::from_str(&format!("299 - {warning:?}")) {
+            response.headers_mut().append(WARNING, text);
+        }
     }
 }
 
@@ -390,7 +395,7 @@ fn open_array(object: &Value, field: &str) -> Vec<u8> {
 
 /// Returns the response for an error, as protobuf or as JSON.
 pub(crate) fn status(status: &Status, is_protobuf: bool) -> Response<Body> {
-    let code = StatusCode::from_u16(status.reason.code());
+    let code = StatusCode::from_u16(status.code_and_reason().0);
     let code = code.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let json = codec::to_json(&status.to_value());
     let mut response = match is_protobuf

@@ -13,7 +13,7 @@ use super::codec::{Encoded, StoredObject};
 use super::keys::{end_of_prefix, next_key};
 use super::lease_manager::LeaseManager;
 use super::{
-    KeyRange, KeyValue, RangeRequest, RangeResponse, Snapshot, Storage, StorageError, Txn,
+    Compare, KeyRange, KeyValue, RangeRequest, RangeResponse, Snapshot, Storage, StorageError, Txn,
     WatchRequest, Watcher, codec,
 };
 use crate::webhook::{ServiceResolver, Webhooks};
@@ -249,6 +249,26 @@ impl StorageClient {
             }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Returns whether the compares of a transaction hold in the local replica.
+    pub(crate) fn holds(&self, txn: &Txn) -> bool {
+        let snapshot = self.snapshot();
+        let revisions = |key: &[u8]| self.revisions(&snapshot, &String::from_utf8_lossy(key)).unwrap_or_default();
+        txn.compares.iter().all(|compare| match compare {
+            Compare::ModRevision(key, expected) => revisions(key).1 == *expected,
+            Compare::CreateRevision(key, expected) => revisions(key).0 == *expected,
+            Compare::UnmodifiedSince(keys, revision) => {
+                let request = RangeRequest {
+                    key: keys.start.clone(),
+                    range_end: keys.end.clone(),
+                    keys_only: true,
+                    ..RangeRequest::default()
+                };
+                let found = self.range(&snapshot, &request);
+                found.is_ok_and(|mut found| found.records.all(|record| record.mod_revision <= *revision))
+            }
+        })
     }
 
     /// Commits a transaction and returns its revision, or `None` if a compare failed. The history records `author`,

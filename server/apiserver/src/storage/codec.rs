@@ -127,6 +127,14 @@ pub(crate) struct Object {
 }
 
 impl Object {
+    /// Wraps a value that has no `managedFields`.
+    pub(crate) fn unmanaged(value: Value) -> Self {
+        Self {
+            value,
+            managed_fields: ByteString::new(),
+        }
+    }
+
     fn from_value(mut value: Value) -> Self {
         let managed_fields =
             meta::take_managed_fields(&mut value).map(|managed_fields| managed_fields.to_string());

@@ -53,6 +53,14 @@ impl Txn {
         self
     }
 
+    /// Like [`Self::compare_mod_revision`], unless the transaction already has that compare.
+    pub(crate) fn compare_mod_revision_once(&mut self, key: &str, revision: i64) {
+        let is_same = |compare: &Compare| matches!(compare, Compare::ModRevision(other, expected) if other == key && *expected == revision);
+        if !self.compares.iter().any(is_same) {
+            self.compare_mod_revision(key, revision);
+        }
+    }
+
     /// Requires that a key exists and has this create revision.
     pub(crate) fn compare_create_revision(&mut self, key: &str, revision: i64) -> &mut Self {
         self.compares

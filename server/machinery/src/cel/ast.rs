@@ -57,6 +57,8 @@ pub(super) enum Node {
     List(Vec<bool>),
     /// Children: alternating keys and values. Each flag is set if the entry is optional (`?`).
     Map(Vec<bool>),
+    /// A literal such as `Object{a: 1}`, with its type name. Otherwise like [`Node::Map`].
+    Struct(String, Vec<bool>),
     /// Has one or two iteration variables. Children: range, accumulator initializer, condition, step, result.
     Comprehension(Vec<String>),
     /// Children: a value, and the expression in which it is bound to this name.
@@ -127,10 +129,15 @@ impl Expr {
     /// Returns the qualified name (`a.b.c`) that this expression spells, if any. No type or function name has more
     /// segments.
     pub(super) fn qualified_name(&self) -> Option<String> {
+        (self.depth <= 3).then(|| self.dotted_name()).flatten()
+    }
+
+    /// Like [`Self::qualified_name`], with any number of segments.
+    pub(super) fn dotted_name(&self) -> Option<String> {
         match &self.node {
             Node::Name(name) => Some(name.trim_start_matches('.').to_owned()),
-            Node::Select(field, Selection::Plain) if self.depth <= 3 => {
-                Some(format!("{}.{field}", self.children[0].qualified_name()?))
+            Node::Select(field, Selection::Plain) => {
+                Some(format!("{}.{field}", self.children[0].dotted_name()?))
             }
             _ => None,
         }

@@ -3,7 +3,7 @@
 use super::ast::{ACCUMULATOR, Expr, Issue, Literal, Node, Selection};
 use super::decl_type::unescape_field;
 use super::types::{Substitutions, Type, join_types};
-use super::{Variable, library};
+use super::{Environment, Variable, library};
 
 /// Identifiers that denote types, each with its type in the library's signature notation.
 const TYPE_NAMES: [(&str, &str); 15] = [
@@ -28,7 +28,7 @@ const TYPE_NAMES: [(&str, &str); 15] = [
 pub(super) fn check(
     expr: &mut Expr,
     variables: &[Variable<'_>],
-    is_stored: bool,
+    environment: Environment,
 ) -> Result<Vec<bool>, Vec<Issue>> {
     let scope = variables.iter().map(|variable| {
         let ty = variable.decl_type.to_type();
@@ -44,7 +44,7 @@ pub(super) fn check(
     let mut checker = Checker {
         scope: scope.collect(),
         used: vec![false; variables.len()],
-        is_stored,
+        environment,
         ..Checker::default()
     };
     checker.visit(expr);
@@ -73,7 +73,7 @@ pub(super) fn mismatch(offset: usize, expected: &Type, found: &Type) -> Issue {
 struct Checker {
     scope: Vec<(String, Type)>,
     used: Vec<bool>,
-    is_stored: bool,
+    environment: Environment,
     substitutions: Substitutions,
     issues: Vec<Issue>,
 }
@@ -189,6 +189,7 @@ impl Checker {
                     ),
                 )
             }
+            Node::Struct(name, _) => self.struct_literal(offset, name, children),
             Node::Comprehension(names) => self.comprehension(names, children),
             Node::Bind(name) => {
                 let ty = self.visit(&mut children[0]);
@@ -198,6 +199,27 @@ impl Checker {
                 result
             }
         }
+    }
+
+    /// Checks a literal of `JSONPatch`, of `Object`, or of a type such as `Object.spec`. Objects can have any fields.
+    fn struct_literal(&mut self, offset: usize, name: &str, children: &mut [Expr]) -> Type {
+        let ty = match name {
+            _ if !self.environment.has_patch_types => return self.undeclared(offset, name),
+            "JSONPatch" => Type::JSON_PATCH,
+            "Object" => Type::OBJECT,
+            _ if name.starts_with("Object.") => Type::Dyn,
+            _ => return self.undeclared(offset, name),
+        };
+        for [field, value] in children.as_chunks_mut().0 {
+            self.visit(value);
+            match field.as_str().unwrap_or_default() {
+                _ if ty != Type::JSON_PATCH => {}
+                "value" => {}
+                "op" | "path" | "from" => _ = self.expect(value, &Type::STRING),
+                other => _ = self.error(field.offset, format!("undefined field '{other}'")),
+            }
+        }
+        ty
     }
 
     fn select(
@@ -256,7 +278,9 @@ impl Checker {
             };
         }
         let overloads = library::named(name);
-        if overloads.is_empty() || !self.is_stored && library::STORED_ONLY_FUNCTIONS.contains(&name)
+        if overloads.is_empty()
+            || !self.environment.is_stored && library::STORED_ONLY_FUNCTIONS.contains(&name)
+            || !self.environment.has_patch_types && name.starts_with("jsonpatch.")
         {
             return self.undeclared(offset, name);
         }

@@ -6,14 +6,19 @@ use super::estimate::{Estimate, Size};
 use super::interpreter::{EvalError, Meter};
 use super::value::Val;
 
-/// The base costs of creating a list and a map.
+/// The base costs of creating a list, a map and a struct.
 pub(super) const LIST_CREATE_COST: u64 = 10;
 pub(super) const MAP_CREATE_COST: u64 = 30;
+pub(super) const STRUCT_CREATE_COST: u64 = 40;
+
+/// The cost of an authorization check. It limits an expression to two of them.
+const AUTHORIZE_COST: u64 = 350_000;
 
 /// A cost formula. Most are named after a function that uses it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CostModel {
     Unit,
+    Authorize,
     Index,
     Equals,
     Compare,
@@ -71,12 +76,13 @@ fn regex_cost(text: u64, pattern: u64) -> u64 {
 impl CostModel {
     /// Returns whether the formula also applies when the checker cannot narrow a call down to one overload.
     pub(super) fn applies_to_all_overloads(self) -> bool {
-        matches!(self, Self::Traverse | Self::Network { .. })
+        matches!(self, Self::Authorize | Self::Traverse | Self::Network { .. })
     }
 
     /// Evaluates the formulas that depend only on argument sizes. They are the same for estimated and actual cost.
     fn cost_from_sizes(self, size: impl Fn(usize) -> u64) -> u64 {
         match self {
+            Self::Authorize => AUTHORIZE_COST,
             Self::Equals | Self::Compare => scan_cost(size(0).min(size(1))),
             Self::Concat => scan_cost(size(0).saturating_add(size(1))),
             Self::In => scaled(size(1), 1.0),

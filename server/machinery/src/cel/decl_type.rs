@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::parser::RESERVED;
 use super::types::Type;
 use crate::json::{Value, json};
-use crate::scheme::schema::{ListType, structural};
+use crate::scheme::schema::{self, Format, ListType, Models, Schema, structural};
 
 /// The request size that cost estimates assume.
 const MAX_REQUEST_BYTES: u64 = 3 * 1024 * 1024;
@@ -29,6 +29,12 @@ pub(super) enum Shape {
     Map(Arc<DeclType>),
     Object(BTreeMap<String, Arc<DeclType>>),
 }
+
+/// Deeper fields of a resource are not type-checked.
+const MAX_SCHEMA_DEPTH: usize = 32;
+
+const RECURSIVE_MODEL: &str =
+    "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
 
 /// Any JSON value.
 pub(super) static ANY: DeclType = DeclType {
@@ -153,6 +159,82 @@ impl DeclType {
             min_serialized_size: 2 + sizes.values().sum::<u64>(),
             shape: Shape::Object(fields),
             max: 0,
+        })
+    }
+
+    /// Creates a type without size bounds, for expressions whose cost is not estimated.
+    fn unbounded(shape: Shape) -> Arc<Self> {
+        Arc::new(Self {
+            shape,
+            max: ANY.max,
+            min_serialized_size: ANY.min_serialized_size,
+        })
+    }
+
+    /// Returns the type of any JSON value.
+    pub(crate) fn any() -> Arc<Self> {
+        Self::unbounded(Shape::Any)
+    }
+
+    /// Returns a type without parameters, by name.
+    pub(crate) fn opaque(name: &'static str) -> Arc<Self> {
+        Self::unbounded(Shape::Primitive(name))
+    }
+
+    /// Returns the closest type to that of an expression.
+    pub(super) fn from_type(ty: &Type) -> Arc<Self> {
+        Self::unbounded(match ty.decompose() {
+            (
+                name @ ("bool" | "int" | "uint" | "double" | "string" | "bytes" | "duration"
+                | "timestamp"),
+                [],
+            ) => Shape::Primitive(name),
+            ("list", [item]) => Shape::List(Self::from_type(item), ListType::Atomic),
+            ("map", [key, value]) if *key == Type::STRING => Shape::Map(Self::from_type(value)),
+            _ => Shape::Any,
+        })
+    }
+
+    /// Converts the schema of a resource. A custom resource also gets the fields that all objects have.
+    pub(crate) fn from_resource_schema(schema: &Schema) -> Arc<Self> {
+        let models = Models::builtin();
+        let schema::Shape::Object(declared) = models.shape(schema) else {
+            return Self::any();
+        };
+        let convert = |schema| Self::from_structural(schema, MAX_SCHEMA_DEPTH);
+        let fields = declared.fields.iter();
+        let mut fields: BTreeMap<_, _> = fields
+            .map(|(name, field)| (name.to_string(), convert(field)))
+            .collect();
+        let metadata = models.by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
+        fields.extend(metadata.map(|model| ("metadata".to_owned(), convert(models.get(model)))));
+        fields.extend(["apiVersion", "kind"].map(|name| (name.to_owned(), Self::opaque("string"))));
+        Self::unbounded(Shape::Object(fields))
+    }
+
+    fn from_structural(schema: &Schema, depth: usize) -> Arc<Self> {
+        // Only the schema of a CRD is recursive. It has too many branches to expand.
+        let is_recursive = matches!(schema.shape, schema::Shape::Ref(model)
+            if Models::builtin().by_name(RECURSIVE_MODEL) == Some(model));
+        if depth == 0 || is_recursive {
+            return Self::any();
+        }
+        let convert = |schema| Self::from_structural(schema, depth - 1);
+        Self::unbounded(match Models::builtin().shape(schema) {
+            schema::Shape::Boolean => Shape::Primitive("bool"),
+            schema::Shape::Integer { .. } => Shape::Primitive("int"),
+            schema::Shape::Number => Shape::Primitive("double"),
+            schema::Shape::String(Format::Plain) => Shape::Primitive("string"),
+            schema::Shape::String(Format::DateTime) => Shape::Primitive("timestamp"),
+            schema::Shape::String(Format::Bytes) => Shape::Primitive("bytes"),
+            schema::Shape::List(items) => Shape::List(convert(items), ListType::Atomic),
+            schema::Shape::Map(values) => Shape::Map(convert(values)),
+            schema::Shape::Object(declared) => {
+                let fields = declared.fields.iter();
+                let fields = fields.map(|(name, field)| (name.to_string(), convert(field)));
+                Shape::Object(fields.collect())
+            }
+            _ => Shape::Any,
         })
     }
 

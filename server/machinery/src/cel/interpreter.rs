@@ -10,9 +10,11 @@ use std::sync::Arc;
 use bumpalo::Bump;
 
 use super::ast::{Literal, Selection};
+use super::composition::LazyVariable;
 use super::cost::CostModel;
 use super::decl_type::DeclType;
 use super::library::Function;
+use super::library::authorization::{AuthorizationCheck, AuthorizationDecision};
 use super::plan::{Op, Step};
 use super::value::{List, Map, Val};
 use crate::json::Value;
@@ -32,7 +34,7 @@ pub struct Budget {
     /// The remaining cost, in upstream's units.
     pub cost: u64,
     /// The remaining work, in steps of roughly ten nanoseconds.
-    work: u64,
+    pub work: u64,
 }
 
 impl Default for Budget {
@@ -55,12 +57,14 @@ pub enum EvalError {
     CostLimitExceeded,
     /// The shared [`Budget`] is exhausted.
     OutOfBudget,
+    /// The expression must be evaluated again with the decision for this check.
+    NeedsAuthorization(Box<AuthorizationCheck>),
 }
 
 impl EvalError {
     /// Returns whether the error aborts evaluation, even where `||` would absorb an ordinary error.
     pub(crate) fn is_fatal(&self) -> bool {
-        matches!(self, Self::CostLimitExceeded | Self::OutOfBudget)
+        !matches!(self, Self::Error(_) | Self::NoOverload)
     }
 }
 
@@ -71,6 +75,7 @@ impl std::fmt::Display for EvalError {
             Self::NoOverload => "no such overload",
             Self::CostLimitExceeded => "operation cancelled: actual cost limit exceeded",
             Self::OutOfBudget => "cost budget exhausted",
+            Self::NeedsAuthorization(_) => "no authorizer is available",
         })
     }
 }
@@ -100,12 +105,23 @@ pub(super) type EvalResult<'a> = Result<Val<'a>, EvalError>;
 /// Meters work and memory, and allocates from the arena.
 pub(super) struct Meter<'a> {
     arena: &'a Bump,
-    work: Cell<u64>,
+    pub(super) decisions: &'a [(AuthorizationCheck, AuthorizationDecision)],
+    pub(super) work: Cell<u64>,
     bytes: Cell<usize>,
     depth: Cell<usize>,
 }
 
 impl<'a> Meter<'a> {
+    pub(super) fn new(arena: &'a Bump, work: u64) -> Self {
+        Self {
+            arena,
+            decisions: &[],
+            work: work.into(),
+            bytes: 0.into(),
+            depth: 0.into(),
+        }
+    }
+
     pub(super) fn charge(&self, steps: usize) -> Result<(), EvalError> {
         let remaining = self.work.get().checked_sub(steps as u64);
         self.work.set(remaining.unwrap_or(0));
@@ -184,12 +200,7 @@ pub(super) fn eval(
     budget: &mut Budget,
 ) -> Result<Value, EvalError> {
     let arena = Bump::new();
-    let meter = Meter {
-        arena: &arena,
-        work: budget.work.into(),
-        bytes: 0.into(),
-        depth: 0.into(),
-    };
+    let meter = Meter::new(&arena, budget.work);
     let mut scope = Vec::with_capacity(8);
     for (index, (decl_type, is_optional, _)) in variables.iter().enumerate() {
         let value = values
@@ -202,13 +213,7 @@ pub(super) fn eval(
             false => value.unwrap_or(Err("no such attribute".into())),
         });
     }
-    let mut interpreter = Interpreter {
-        meter,
-        scope,
-        accumulated: Vec::new(),
-        deferred_cost: Vec::new(),
-        cost: 0,
-    };
+    let mut interpreter = Interpreter::new(meter, scope, &[]);
     let result = interpreter
         .visit(plan)
         .and_then(|value| value.to_json(&interpreter.meter));
@@ -220,18 +225,77 @@ pub(super) fn eval(
     remaining.ok_or(EvalError::OutOfBudget).and(result)
 }
 
-struct Interpreter<'a> {
-    meter: Meter<'a>,
+pub(super) struct Interpreter<'a> {
+    pub(super) meter: Meter<'a>,
     /// An error stored here only surfaces when its variable is read.
     scope: Vec<EvalResult<'a>>,
     /// The accumulators of the active comprehensions, innermost last: elements, or alternating keys and values.
     accumulated: Vec<Val<'a>>,
     /// The slots of bound variables and their costs. Upstream charges for a binding on first use.
     deferred_cost: Vec<(usize, u64)>,
+    /// The cost of the current expression.
     cost: u64,
+    /// The variables that are computed on first use. They have the last of the global slots.
+    lazy: &'a [LazyVariable],
+    global_count: usize,
+    /// The slots of the lazy variables that have not been computed yet.
+    is_pending: Vec<bool>,
+    /// The cost of the lazy variables that the current expression has computed.
+    lazy_cost: u64,
 }
 
 impl<'a> Interpreter<'a> {
+    pub(super) fn new(
+        meter: Meter<'a>,
+        mut scope: Vec<EvalResult<'a>>,
+        lazy: &'a [LazyVariable],
+    ) -> Self {
+        let mut is_pending = Vec::new();
+        if !lazy.is_empty() {
+            is_pending.resize(scope.len(), false);
+            is_pending.resize(scope.len() + lazy.len(), true);
+            scope.resize(is_pending.len(), Ok(Val::Null));
+        }
+        Self {
+            meter,
+            global_count: scope.len(),
+            scope,
+            accumulated: Vec::new(),
+            deferred_cost: Vec::new(),
+            cost: 0,
+            lazy,
+            is_pending,
+            lazy_cost: 0,
+        }
+    }
+
+    /// Evaluates an expression. Also returns its cost, including that of the lazy variables that it computed.
+    pub(super) fn run(&mut self, plan: &'a Op) -> (EvalResult<'a>, u64) {
+        let result = self.visit(plan);
+        let cost = std::mem::take(&mut self.cost).saturating_add(std::mem::take(&mut self.lazy_cost));
+        (result, cost)
+    }
+
+    /// Computes a lazy variable. It has its own cost limit, and does not see the locals of the current expression.
+    #[cold]
+    fn compute(&mut self, slot: usize) {
+        let LazyVariable { name, program } = &self.lazy[slot + self.lazy.len() - self.global_count];
+        let locals = self.scope.split_off(self.global_count);
+        let deferred_cost = std::mem::take(&mut self.deferred_cost);
+        let cost = std::mem::take(&mut self.cost);
+        let result = match program {
+            Ok(program) => self.visit(&program.plan).map_err(|error| match error {
+                _ if error.is_fatal() => error,
+                _ => format!("composited variable {name:?} fails to evaluate: {error}").into(),
+            }),
+            Err(error) => Err(format!("composited variable {name:?} fails to compile: {error}").into()),
+        };
+        self.lazy_cost = self.lazy_cost.saturating_add(self.cost);
+        (self.cost, self.deferred_cost) = (cost, deferred_cost);
+        self.scope.extend(locals);
+        (self.scope[slot], self.is_pending[slot]) = (result, false);
+    }
+
     fn add_cost(&mut self, cost: u64) -> Result<(), EvalError> {
         self.cost = self.cost.saturating_add(cost);
         if self.cost > PER_CALL_COST_LIMIT {
@@ -264,6 +328,9 @@ impl<'a> Interpreter<'a> {
             Op::Type(name) => Ok(Val::Type(name)),
             Op::Pattern(pattern) => Ok(Val::Pattern(pattern)),
             Op::Variable(slot) => {
+                if self.is_pending.get(*slot) == Some(&true) {
+                    self.compute(*slot);
+                }
                 let deferred_cost = self
                     .deferred_cost
                     .iter_mut()

@@ -3,10 +3,11 @@
 //! Compilation has these stages: `lexer` and `parser` build the `ast` and expand `macros`; `checker` assigns `types`;
 //! `literals` validates constants; `estimate` computes the worst-case cost; `plan` produces what the `interpreter`
 //! evaluates. A `value` borrows from the input JSON and interprets it according to its `decl_type`. `library` declares
-//! all functions, each with its `cost` model.
+//! all functions, each with its `cost` model. `composition` adds the lazy variables of admission policies.
 
 mod ast;
 mod checker;
+mod composition;
 mod cost;
 mod decl_type;
 mod estimate;
@@ -23,8 +24,11 @@ mod value;
 use std::sync::Arc;
 
 use ast::Issue;
+pub(crate) use composition::{Composition, Evaluator};
 pub use decl_type::DeclType;
 pub use interpreter::{Budget, EvalError};
+pub(crate) use library::authorization::{AUTHORIZER, RESOURCE_CHECK};
+pub use library::authorization::{AuthorizationCheck, AuthorizationDecision};
 
 pub use self::types::Type;
 use crate::json::Value;
@@ -48,6 +52,24 @@ pub enum CompileError {
     Instantiation(String),
 }
 
+impl std::fmt::Display for CompileError {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Compilation(message) => write!(out, "compilation failed: {message}"),
+            Self::Instantiation(message) => write!(out, "program instantiation failed: {message}"),
+        }
+    }
+}
+
+/// The optional parts of the language.
+#[derive(Clone, Copy, Default)]
+struct Environment {
+    /// Whether the newest functions are available.
+    is_stored: bool,
+    /// Whether `Object{..}` and `JSONPatch{..}` are available.
+    has_patch_types: bool,
+}
+
 /// A compiled expression.
 pub struct Program {
     plan: plan::Op,
@@ -59,6 +81,8 @@ pub struct Program {
     pub estimated_cost: u64,
     /// The total size of its regular expressions.
     pub(crate) pattern_size: u64,
+    /// The depth of its syntax tree.
+    depth: usize,
 }
 
 impl Program {
@@ -73,10 +97,22 @@ impl Program {
         variables: &[Variable<'_>],
         is_stored: bool,
     ) -> Result<Self, CompileError> {
+        let environment = Environment {
+            is_stored,
+            has_patch_types: false,
+        };
+        Self::compile_in(source, variables, environment)
+    }
+
+    fn compile_in(
+        source: &str,
+        variables: &[Variable<'_>],
+        environment: Environment,
+    ) -> Result<Self, CompileError> {
         let to_error =
             |issues: Vec<Issue>| CompileError::Compilation(ast::format_issues(source, issues));
         let mut expr = parser::parse(source).map_err(|issue| to_error(vec![issue]))?;
-        let used = checker::check(&mut expr, variables, is_stored).map_err(to_error)?;
+        let used = checker::check(&mut expr, variables, environment).map_err(to_error)?;
         literals::check(&expr).map_err(to_error)?;
         let (plan, pattern_size) = plan::plan(&expr).map_err(CompileError::Instantiation)?;
         Ok(Self {
@@ -89,6 +125,7 @@ impl Program {
                     (variable.decl_type.clone(), variable.is_optional, is_used)
                 })
                 .collect(),
+            depth: expr.depth,
             output_type: expr.ty,
             pattern_size,
         })

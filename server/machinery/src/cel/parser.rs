@@ -212,12 +212,10 @@ impl<'t> Parser<'t> {
                 } else {
                     Expr::new(offset, Node::Select(name.to_owned(), selection), vec![expr])
                 };
-            } else if let (Token::Punct("{"), Some(name)) = (self.peek(0), expr.qualified_name()) {
-                // Protobuf message construction is not supported.
-                return Err(Issue(
-                    offset,
-                    format!("undeclared reference to '{name}' (in container '')"),
-                ));
+            } else if *self.peek(0) == Token::Punct("{")
+                && let Some(name) = expr.dotted_name()
+            {
+                expr = self.struct_literal(name)?;
             } else {
                 return Ok(expr);
             }
@@ -286,6 +284,28 @@ impl<'t> Parser<'t> {
         };
         self.next += 1;
         Ok(Expr::new(offset, node, Vec::new()))
+    }
+
+    /// Parses the fields of a literal such as `Object{a: 1}`.
+    fn struct_literal(&mut self, type_name: String) -> ParseResult {
+        let offset = self.offset();
+        self.require("{")?;
+        let (mut children, mut optional) = (Vec::new(), Vec::new());
+        let mut has_more = !self.eat(",");
+        while has_more && *self.peek(0) != Token::Punct("}") {
+            optional.push(self.eat("?"));
+            let (Token::Name(name) | Token::Quoted(name)) = *self.peek(0) else {
+                return Err(self.expected("the name of a field"));
+            };
+            self.next += 1;
+            let name = Node::Literal(Literal::Str(name.to_owned()));
+            children.push(Expr::new(self.offset(), name, Vec::new()));
+            self.require(":")?;
+            children.push(self.expression()?);
+            has_more = self.eat(",");
+        }
+        self.require("}")?;
+        Ok(Expr::new(offset, Node::Struct(type_name, optional), children))
     }
 
     /// Parses a list or map literal.

@@ -1,7 +1,7 @@
 //! Compiles a checked AST into an executable plan. Selection chains become one operation, and constants cost nothing.
 
 use super::ast::{Expr, Literal, Node, Selection};
-use super::cost::{CostModel, LIST_CREATE_COST, MAP_CREATE_COST};
+use super::cost::{CostModel, LIST_CREATE_COST, MAP_CREATE_COST, STRUCT_CREATE_COST};
 use super::interpreter;
 use super::interpreter::Budget;
 use super::library::Function;
@@ -166,6 +166,9 @@ impl Planner {
                 optional.clone(),
                 if is_constant { 0 } else { MAP_CREATE_COST },
             ),
+            (Node::Struct(_, optional), _) => {
+                Op::Map(children, optional.clone(), STRUCT_CREATE_COST)
+            }
             (Node::Bind(_), _) => Op::Bind(into_array(children)?),
             (Node::Comprehension(names), _) => {
                 if matches!(children[1], Op::List(..) | Op::Map(..)) {

@@ -27,9 +27,14 @@ impl Type {
     pub const BOOL: Self = Self::Primitive("bool");
     /// `string`.
     pub const STRING: Self = Self::Primitive("string");
+    pub(crate) const NULL: Self = Self::Primitive("null");
+    /// An apply configuration.
+    pub(crate) const OBJECT: Self = Self::Primitive("Object");
+    /// An operation of a JSON patch.
+    pub(crate) const JSON_PATCH: Self = Self::Primitive("JSONPatch");
     pub(super) const INT: Self = Self::Primitive("int");
 
-    pub(super) fn list(item: Self) -> Self {
+    pub(crate) fn list(item: Self) -> Self {
         Self::Parameterized("list", [item].into())
     }
 

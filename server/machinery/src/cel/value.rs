@@ -9,6 +9,9 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
 use super::decl_type::{ANY, DeclType, Shape, unescape_field};
 use super::interpreter::{EvalError, EvalResult, Meter};
+use super::library::authorization::{
+    AUTHORIZER, AuthorizationDecision, Check, RESOURCE_CHECK, request_resource,
+};
 use super::library::kubernetes::{Format, QuantityValue, compare_versions};
 use super::library::time::Time;
 use crate::json::Value;
@@ -40,6 +43,9 @@ pub(super) enum Val<'a> {
     Quantity(&'a QuantityValue),
     Semver(&'a str),
     Format(&'static Format),
+    /// An authorizer, or a check that is built from it.
+    Authorizer(&'a Check<'a>),
+    Decision(&'a AuthorizationDecision),
 }
 
 #[derive(Clone, Copy)]
@@ -107,6 +113,10 @@ impl<'a> Val<'a> {
                 };
                 read.ok_or_else(|| type_error(name))?
             }
+            (_, Shape::Primitive(AUTHORIZER)) => Self::Authorizer(meter.alloc(Check::default())?),
+            (_, Shape::Primitive(RESOURCE_CHECK)) => {
+                Self::Authorizer(meter.alloc(request_resource(value))?)
+            }
             (_, Shape::Primitive(name)) => return Err(type_error(name)),
             (_, Shape::List(..)) => return Err(type_error("an array")),
             _ => return Err(type_error("a map")),
@@ -138,6 +148,8 @@ impl<'a> Val<'a> {
             Self::Quantity(_) => "kubernetes.Quantity",
             Self::Semver(_) => "kubernetes.Semver",
             Self::Format(_) => "kubernetes.NamedFormat",
+            Self::Authorizer(_) => AUTHORIZER,
+            Self::Decision(_) => "kubernetes.authorization.Decision",
         }
     }
 
@@ -210,25 +222,43 @@ impl<'a> Val<'a> {
         }
     }
 
+    /// Converts the value to JSON. A scalar that JSON cannot represent exactly becomes a string with its type name.
     pub(super) fn to_json(self, meter: &Meter<'a>) -> Result<Value, EvalError> {
+        self.to_json_with(meter, |scalar| match scalar {
+            Self::Bytes(bytes) => format!("bytes({})", STANDARD.encode(bytes)).into(),
+            _ => format!("{}({})", scalar.type_name(), scalar.display()).into(),
+        })
+    }
+
+    /// Converts the value to JSON as it would appear in a Kubernetes object.
+    pub(super) fn to_unstructured(self, meter: &Meter<'a>) -> Result<Value, EvalError> {
+        self.to_json_with(meter, |scalar| match scalar {
+            Self::Uint(value) => value.into(),
+            Self::Double(value) => value.into(),
+            Self::Bytes(bytes) => STANDARD.encode(bytes).into(),
+            _ => scalar.display().into(),
+        })
+    }
+
+    fn to_json_with(self, meter: &Meter<'a>, other: fn(Self) -> Value) -> Result<Value, EvalError> {
         meter.reserve(32 + self.byte_len())?;
+        let convert = |value: Self| value.to_json_with(meter, other);
         meter.descend(|| match self {
             Self::Null | Self::Optional(None) => Ok(Value::Null),
             Self::Bool(value) => Ok(value.into()),
             Self::Int(value) => Ok(value.into()),
             Self::Str(text) => Ok(text.into()),
-            Self::Optional(Some(inner)) => inner.to_json(meter),
-            Self::List(list) => list.items(meter).map(|item| item?.to_json(meter)).collect(),
+            Self::Optional(Some(inner)) => convert(*inner),
+            Self::List(list) => list.items(meter).map(|item| convert(item?)).collect(),
             Self::Map(map) => {
                 let entry = |(key, value): (Self, Self)| {
                     meter
                         .reserve(key.byte_len())
-                        .and_then(|()| Ok((key.display(), value.to_json(meter)?)))
+                        .and_then(|()| Ok((key.display(), convert(value)?)))
                 };
                 map.entries(meter)?.into_iter().map(entry).collect()
             }
-            Self::Bytes(bytes) => Ok(format!("bytes({})", STANDARD.encode(bytes)).into()),
-            _ => Ok(format!("{}({})", self.type_name(), self.display()).into()),
+            _ => Ok(other(self)),
         })
     }
 

@@ -11,6 +11,7 @@
 mod apply;
 mod fieldpath;
 mod managed_fields;
+mod merge;
 mod scale;
 mod table;
 
@@ -24,6 +25,7 @@ use std::sync::LazyLock;
 use fieldpath::Set;
 pub use managed_fields::equal_ignoring_timestamps;
 use managed_fields::{Entries, Entry, FieldsType, Operation};
+pub(crate) use merge::merge_configuration;
 pub use scale::{from_scale, to_scale};
 use table::TABLE;
 pub use table::reset_metadata;

@@ -91,6 +91,16 @@ impl Value {
         matches!(self, Self::Null)
     }
 
+    /// Returns the items of an array. Any other value has none.
+    pub fn items(&self) -> &[Self] {
+        self.as_array().map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the string, or an empty one for any other value.
+    pub fn text(&self) -> &str {
+        self.as_str().unwrap_or_default()
+    }
+
     /// Returns any number as a float, which may lose precision.
     pub fn as_f64(&self) -> Option<f64> {
         self.as_number()?.as_f64()

@@ -270,6 +270,8 @@ pub struct Details {
     pub retry_after: Option<u32>,
     /// A token that continues an expired list at the latest revision.
     pub continue_token: Option<String>,
+    /// The status code and the reason that are sent instead of those of [`Status::reason`].
+    pub replacement: Option<(u16, String)>,
 }
 
 /// An entry of `details.causes`.
@@ -296,6 +298,29 @@ impl Status {
     /// Creates a 400 error.
     pub fn bad_request(message: impl Into<String>) -> Self {
         Self::new(Reason::BadRequest, message)
+    }
+
+    /// Creates an `InternalError` with its cause.
+    pub fn internal_error(cause: &str) -> Self {
+        let message = format!("Internal error occurred: {cause}");
+        Self::new(Reason::InternalError, message).with_cause("", cause, "")
+    }
+
+    /// Sets the status code and the reason that the client gets. The server still acts on [`Self::reason`], so that it
+    /// does not mistake a webhook's 404 for a missing object.
+    #[must_use]
+    pub fn sent_as(mut self, code: u16, reason: &str) -> Self {
+        self.details.replacement = Some((code, reason.to_owned()));
+        self
+    }
+
+    /// Returns the HTTP status code and the name of the reason.
+    #[must_use]
+    pub fn code_and_reason(&self) -> (u16, &str) {
+        match &self.details.replacement {
+            Some((code, reason)) => (*code, reason),
+            None => (self.reason.code(), self.reason.name()),
+        }
     }
 
     /// Sets the object that the error refers to.
@@ -409,11 +434,13 @@ impl Status {
         }
         if !self.details.causes.is_empty() {
             let cause = |cause: &Cause| {
-                let mut value = json!({ "reason": cause.reason, "message": cause.message });
-                if !cause.field.is_empty() {
-                    value["field"] = json!(cause.field);
-                }
-                value
+                let fields = [
+                    ("reason", &cause.reason),
+                    ("message", &cause.message),
+                    ("field", &cause.field),
+                ];
+                let fields = fields.into_iter().filter(|(_, text)| !text.is_empty());
+                fields.map(|(name, text)| (name, text.as_str())).collect::<Value>()
             };
             details["causes"] = self.details.causes.iter().map(cause).collect();
         }
@@ -424,16 +451,17 @@ impl Status {
         if let Some(token) = &self.details.continue_token {
             metadata["continue"] = json!(token);
         }
+        let (code, reason) = self.code_and_reason();
         let mut status = json!({
             "kind": "Status",
             "apiVersion": "v1",
             "metadata": metadata,
             "status": "Failure",
             "message": self.message,
-            "code": self.reason.code(),
+            "code": code,
         });
-        if self.reason != Reason::Unknown {
-            status["reason"] = json!(self.reason.name());
+        if !reason.is_empty() {
+            status["reason"] = json!(reason);
         }
         if details
             .as_object()

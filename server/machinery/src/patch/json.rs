@@ -20,6 +20,11 @@ const MAX_MOVED_ITEMS: usize = 50_000_000;
 
 /// Applies a JSON patch atomically.
 pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
+    apply_if_tests_pass(object, patch)?.ok_or_else(inapplicable)
+}
+
+/// Like [`apply`], but returns `None` if a `test` operation fails.
+pub(crate) fn apply_if_tests_pass(object: &Value, patch: &Value) -> Result<Option<Value>, Status> {
     let operations = parse_patch(patch)
         .map_err(|error| Status::bad_request(format!("error decoding patch: {error}")))?;
     if operations.len() > MAX_OPERATIONS {
@@ -32,9 +37,11 @@ pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
     let mut patched = object.clone();
     let mut usage = Usage::default();
     for operation in &operations {
-        operation
-            .apply(&mut patched, &mut usage)
-            .ok_or_else(inapplicable)?;
+        match operation.apply(&mut patched, &mut usage) {
+            Some(()) => {}
+            None if operation.op == "test" => return Ok(None),
+            None => return Err(inapplicable()),
+        }
         if usage.moved > MAX_MOVED_ITEMS {
             let message = format!(
                 "Request entity too large: The allowed maximum of items that a JSON patch moves is {MAX_MOVED_ITEMS}"
@@ -42,7 +49,7 @@ pub(super) fn apply(object: &Value, patch: &Value) -> Result<Value, Status> {
             return Err(Status::new(Reason::RequestEntityTooLarge, message));
         }
     }
-    Ok(patched)
+    Ok(Some(patched))
 }
 
 /// The resources that a patch has used so far.

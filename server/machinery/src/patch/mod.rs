@@ -4,6 +4,7 @@ mod json;
 mod merge;
 mod strategic;
 
+pub(crate) use self::json::apply_if_tests_pass;
 use crate::json::Value;
 use crate::meta::status::{Reason, Status};
 use crate::scheme::schema::{Model, Models};

@@ -167,12 +167,32 @@ fn status_verbs() -> Vec<String> {
 impl ApiResource {
     /// Returns the resource that describes `autoscaling/v1` `Scale`, the object of all `scale` subresources.
     pub fn scale() -> &'static Self {
-        static SCALE: LazyLock<ApiResource> = LazyLock::new(|| ApiResource {
-            schema: Models::builtin().by_gvk("autoscaling", "v1", "Scale"),
-            ..serde_saphyr::from_str("{group: autoscaling, kind: Scale, plural: scales}")
-                .expect("the literal is a valid resource")
-        });
+        static SCALE: LazyLock<ApiResource> =
+            LazyLock::new(|| ApiResource::of_subresource("autoscaling", "Scale"));
         &SCALE
+    }
+
+    /// Returns the resource that describes the object of `pods/eviction`.
+    pub fn eviction() -> &'static Self {
+        static EVICTION: LazyLock<ApiResource> =
+            LazyLock::new(|| ApiResource::of_subresource("policy", "Eviction"));
+        &EVICTION
+    }
+
+    /// Returns the resource that describes the object of `serviceaccounts/token`.
+    pub fn token_request() -> &'static Self {
+        static TOKEN_REQUEST: LazyLock<ApiResource> =
+            LazyLock::new(|| ApiResource::of_subresource("authentication.k8s.io", "TokenRequest"));
+        &TOKEN_REQUEST
+    }
+
+    fn of_subresource(group: &str, kind: &str) -> Self {
+        let plural = format!("{}s", kind.to_lowercase());
+        Self {
+            schema: Models::builtin().by_gvk(group, "v1", kind),
+            ..serde_saphyr::from_str(&format!("{{group: {group}, kind: {kind}, plural: {plural}}}"))
+                .expect("the literal is a valid resource")
+        }
     }
 
     /// Returns the `apiVersion`, such as `apps/v1` or `v1`.

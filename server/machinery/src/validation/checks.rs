@@ -143,7 +143,6 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "integerBytes" => warnings::check_bytes,
         "requestsAndLimits" => warnings::check_quota,
         "certificate" => warnings::check_certificate,
-        "podSecurityLabels" => warnings::check_pod_security,
         "lowercaseDriver" => warnings::check_driver,
         _ => return None,
     };
@@ -174,6 +173,10 @@ pub(super) fn comparison(name: &str) -> Option<Comparison> {
         "event" => event::check,
         "apiService" => registration::check_api_service,
         "webhooks" => registration::check_webhooks,
+        "validatingPolicy" => admission_policy::check_validating_policy,
+        "mutatingPolicy" => admission_policy::check_mutating_policy,
+        "validatingBinding" => admission_policy::check_validating_binding,
+        "mutatingBinding" => admission_policy::check_mutating_binding,
         // Warnings.
         "workloadName" => warnings::check_name,
         "oldTemplate" => warnings::check_old_template,

@@ -38,7 +38,7 @@
 //!   an immutable handler; durations; namespaces.
 //! - *CustomResourceDefinition*: see [`crate::apiextensions::crd`].
 //! - *APIService, webhook configurations, admission policies, FlowSchema, PriorityLevelConfiguration*: composite names,
-//!   versions, required fields, enums. CEL expressions are not validated.
+//!   versions, required fields, enums. [`crate::admission`] compiles the CEL expressions.
 //!
 //! For all other resources, only the metadata is validated.
 //!
@@ -52,6 +52,7 @@ use crate::json::Value;
 use crate::meta::status::FieldError;
 use crate::scheme::api_resource::ApiResource;
 
+mod admission_policy;
 mod batch;
 mod checks;
 mod cluster;
@@ -80,6 +81,7 @@ mod volume;
 pub mod warnings;
 mod workload;
 
+pub(crate) use admission_policy::MAX_VARIABLES;
 pub(crate) use error_list::ErrorList;
 pub(crate) use field::Field;
 pub use names::{generate_name_base, generate_name_errors, name_errors};

@@ -12,7 +12,9 @@ use crate::scheme::api_resource::NameRule;
 const REVIEW_VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// The operations that a webhook rule can match.
-const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
+pub(super) const OPERATIONS: [&str; 5] = ["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
+
+const MAX_MATCH_CONDITIONS: usize = 64;
 
 /// Checks a mutating or validating webhook configuration.
 pub(super) fn check_webhooks(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
@@ -40,7 +42,7 @@ fn check_webhook(hook: &Field<'_>, errs: &mut ErrorList) {
         );
     }
     for rule in hook.at("rules").items() {
-        check_rule(&rule, errs);
+        check_rule(&rule, &OPERATIONS, errs);
     }
     errs.check_enum(&hook.at("failurePolicy"), &["Fail", "Ignore"]);
     errs.check_enum(&hook.at("matchPolicy"), &["Equivalent", "Exact"]);
@@ -63,10 +65,11 @@ fn check_webhook(hook: &Field<'_>, errs: &mut ErrorList) {
     labels::check_selector(&hook.at("namespaceSelector"), errs);
     labels::check_selector(&hook.at("objectSelector"), errs);
     check_client(&hook.at("clientConfig"), errs);
+    check_match_conditions(&hook.at("matchConditions"), errs);
     check_review_versions(&hook.at("admissionReviewVersions"), errs);
 }
 
-fn check_rule(rule: &Field<'_>, errs: &mut ErrorList) {
+pub(super) fn check_rule(rule: &Field<'_>, supported: &[&str], errs: &mut ErrorList) {
     let operations = rule.at("operations");
     errs.check_required(&operations);
     if operations.len() > 1 && operations.strings().contains(&"*") {
@@ -76,7 +79,7 @@ fn check_rule(rule: &Field<'_>, errs: &mut ErrorList) {
         );
     }
     for operation in operations.items() {
-        errs.check_enum(&operation, &OPERATIONS);
+        errs.check_enum(&operation, supported);
     }
     for (field, label) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
         let list = rule.at(field);
@@ -91,18 +94,58 @@ fn check_rule(rule: &Field<'_>, errs: &mut ErrorList) {
     for version in rule.at("apiVersions").items() {
         errs.check_required(&version);
     }
-    let resources = rule.at("resources");
-    errs.check_required(&resources);
-    for resource in resources.items() {
-        errs.check_required(&resource);
-    }
-    if resources.len() > 1 && resources.strings().contains(&"*/*") {
-        errs.invalid(
-            &resources,
-            "if '*/*' is present, must not specify other resources",
-        );
-    }
+    check_resources(&rule.at("resources"), errs);
     errs.check_enum(&rule.at("scope"), &["*", "Cluster", "Namespaced"]);
+}
+
+/// Checks that no resource of a rule is covered by a wildcard.
+fn check_resources(resources: &Field<'_>, errs: &mut ErrorList) {
+    errs.check_required(resources);
+    let (mut wildcards, mut has_plain_resource) = (HashSet::new(), false);
+    for item in resources.items() {
+        errs.check_required(&item);
+        let name = item.as_str();
+        let Some((resource, subresource)) = name.split_once('/') else {
+            // As in upstream, only the last such item counts.
+            has_plain_resource = name != "*" && (has_plain_resource || !name.is_empty());
+            continue;
+        };
+        for wildcard in [(resource, "*"), ("*", subresource)] {
+            if wildcards.contains(&wildcard) {
+                let detail = format!("if '{}/{}' is present, must not specify {name}", wildcard.0, wildcard.1);
+                errs.invalid(&item, detail);
+            }
+        }
+        wildcards.insert((resource, subresource));
+    }
+    let names = resources.strings();
+    if names.len() > 1 && names.contains(&"*/*") {
+        errs.invalid(resources, "if '*/*' is present, must not specify other resources");
+    }
+    if has_plain_resource && names.contains(&"*") {
+        errs.invalid(resources, "if '*' is present, must not specify other resources without subresources");
+    }
+}
+
+pub(super) fn check_match_conditions(conditions: &Field<'_>, errs: &mut ErrorList) {
+    if conditions.len() > MAX_MATCH_CONDITIONS {
+        errs.too_many(conditions, MAX_MATCH_CONDITIONS);
+    }
+    let mut seen = HashSet::new();
+    for condition in conditions.items() {
+        let (expression, name) = (condition.at("expression"), condition.at("name"));
+        if expression.as_str().trim().is_empty() {
+            errs.required(&expression, "");
+        }
+        if name.is_empty() {
+            errs.required(&name, "");
+            continue;
+        }
+        errs.invalid_each(&name, names::qualified(name.as_str()));
+        if !seen.insert(name.as_str()) {
+            errs.duplicate(&name);
+        }
+    }
 }
 
 fn check_client(client: &Field<'_>, errs: &mut ErrorList) {
@@ -121,6 +164,19 @@ fn check_client(client: &Field<'_>, errs: &mut ErrorList) {
             let detail = "host must be specified; desired format: https://host[/path]";
             errs.invalid_value(&address, json!(""), detail);
         }
+        let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let authority = rest.split('/').next().unwrap_or_default();
+        let user = authority.rsplit_once('@').map_or("", |(user, _)| user);
+        for (part, detail) in [
+            (user, "user information is not permitted in the URL"),
+            (fragment, "fragments are not permitted in the URL"),
+            (query, "query parameters are not permitted in the URL"),
+        ] {
+            if !part.is_empty() {
+                errs.invalid_value(&address, json!(part), detail);
+            }
+        }
         return;
     }
     for field in ["name", "namespace"] {
@@ -132,6 +188,17 @@ fn check_client(client: &Field<'_>, errs: &mut ErrorList) {
     let path = service.at("path");
     if !path.is_empty() && !path.as_str().starts_with('/') {
         errs.invalid(&path, "must start with a '/'");
+    }
+    let segments = path.as_str().get(1..).filter(|rest| !rest.is_empty());
+    let segments = segments.map(|rest| rest.strip_suffix('/').unwrap_or(rest).split('/'));
+    for (index, segment) in segments.into_iter().flatten().enumerate() {
+        if segment.is_empty() {
+            errs.invalid(&path, format!("segment[{index}] may not be empty"));
+            continue;
+        }
+        for detail in names::subdomain(segment) {
+            errs.invalid(&path, format!("segment[{index}]: {detail}"));
+        }
     }
     if service
         .at("port")

@@ -32,7 +32,7 @@ impl Request {
 
 impl Api {
     /// Creates a service account in `default` and returns a token for it.
-    fn account(&self, name: &str) -> String {
+    pub(crate) fn account(&self, name: &str) -> String {
         self.create(SERVICE_ACCOUNTS, &json!({ "metadata": { "name": name } }));
         self.token(name, &json!({}))
     }
@@ -52,7 +52,7 @@ impl Api {
 }
 
 /// Returns a binding of a ClusterRole to a service account in `default`, named after the account.
-fn binding(account: &str, role: &str) -> Value {
+pub(crate) fn binding(account: &str, role: &str) -> Value {
     json!({
         "metadata": { "name": account }, "roleRef": { "kind": "ClusterRole", "name": role },
         "subjects": [{ "kind": "ServiceAccount", "namespace": "default", "name": account }],
@@ -85,7 +85,7 @@ fn send(endpoint: &str, request: &Request) -> Response {
 }
 
 /// Writes a file and returns a flag that points to it.
-fn flag(dir: &Path, name: &str, text: &str) -> String {
+pub(crate) fn flag(dir: &Path, name: &str, text: &str) -> String {
     let path = dir.join(name);
     std::fs::write(&path, text).unwrap();
     format!("--{name}={}", path.display())
@@ -148,7 +148,7 @@ impl Signer {
 }
 
 /// Waits until the audit log contains an event that matches `is_last`, and returns all events.
-fn events_until(path: &Path, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
+pub(crate) fn events_until(path: &Path, is_last: impl Fn(&Value) -> bool) -> Vec<Value> {
     let mut events = Vec::new();
     eventually("an event in the audit log", || {
         let text = std::fs::read_to_string(path).unwrap_or_default();

@@ -3,6 +3,7 @@
 //! `make compare-api` runs both servers. With `RECORD=1` it saves some of the requests and kube-apiserver's responses
 //! in `recorded/`, and `make test` replays those against Holdfast alone.
 
+mod admission;
 mod authorization;
 mod random_writes;
 mod restrictions;
@@ -29,13 +30,14 @@ const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// A request and kube-apiserver's normalized response.
 #[derive(Clone, Default, Deserialize, Serialize)]
 struct Step {
-    /// A method, `APPLY`, `MERGE` or `STRATEGIC`.
+    /// A method, `APPLY`, `JSON`, `MERGE` or `STRATEGIC`.
     verb: String,
     path: String,
     body: Value,
     #[serde(rename = "answer")]
     response: Value,
-    /// If set, only the status code and the values at these JSON pointers are compared.
+    /// If set, only the status code and the values at these JSON pointers are compared. `warnings` stands for
+    /// the warning headers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fields: Option<Vec<String>>,
 }
@@ -82,6 +84,7 @@ impl Runner {
                 http_client::put(path, &body)
             }
             "DELETE" => http_client::delete(path),
+            "JSON" => http_client::patch(http_client::JSON_PATCH, path, body.to_string()),
             _ => Request::new("GET", path),
         };
         let connection = self
@@ -138,7 +141,10 @@ fn normalize(step: &Step, response: &Response, mut body: Value) -> Value {
     let mut normalized = json!({ "code": response.status });
     if let Some(fields) = &step.fields {
         for pointer in fields {
-            normalized[pointer] = body.pointer(pointer).cloned().unwrap_or_default();
+            normalized[pointer] = match pointer.as_str() {
+                "warnings" => json!(response.warnings()),
+                _ => body.pointer(pointer).cloned().unwrap_or_default(),
+            };
         }
     } else if response.status == 422 {
         // Validation of built-in types is covered by other tests.

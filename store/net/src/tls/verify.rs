@@ -221,11 +221,25 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
+fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
+    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let (validity, now) = (parsed.validity(), now.as_secs().cast_signed());
+    if now < validity.not_before.timestamp() {
+        Err(CertificateError::NotValidYet)
+    } else if now > validity.not_after.timestamp() {
+        Err(CertificateError::Expired)
+    } else {
+        Ok(())
+    }
+}
+
 /// Verifies server certificates.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
     /// The trusted CAs. If `None`, any server is accepted and the connection is only encrypted.
     pub(super) roots: Option<Arc<RootCertStore>>,
+    /// Certificates that are trusted as they are. As in Go, a CA bundle may hold the server's own certificate.
+    pub(super) pinned: Vec<CertificateDer<'static>>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
     pub(super) rules: Arc<Rules>,
 }
@@ -244,7 +258,11 @@ impl ServerCertVerifier for ServerVerifier {
         };
         let parsed = ParsedCertificate::try_from(end_entity)?;
         let algorithms = self.algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
+        if self.pinned.contains(end_entity) {
+            check_validity(end_entity, now)?;
+        } else {
+            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
+        }
         verify_server_name(&parsed, host)?;
         self.rules.check(end_entity, intermediates)?;
         Ok(ServerCertVerified::assertion())

@@ -1,15 +1,17 @@
 //! DefaultTolerationSeconds: adds tolerations for the `not-ready` and `unreachable` taints.
 
+use holdfast_machinery::admission::Attributes;
 use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::meta::status::Status;
 
-use crate::admission::Admission;
-use crate::options::AdmissionPlugin;
+use crate::admission::Chain;
 
 /// Adds the tolerations that let a pod stay on an unhealthy node for five minutes.
-pub(crate) fn admit(admission: &Admission, spec: &mut Value) {
-    if !admission.is_enabled(AdmissionPlugin::DefaultTolerationSeconds) {
-        return;
+pub(in crate::admission) fn admit(_: &mut Chain<'_>, attrs: &Attributes<'_>, pod: &mut Value) -> Result<(), Status> {
+    if !attrs.creates("", "pods") && !attrs.updates("", "pods", "") {
+        return Ok(());
     }
+    let spec = &mut pod["spec"];
     let mut tolerations = spec["tolerations"].as_array().cloned().unwrap_or_default();
     for key in [
         "node.kubernetes.io/not-ready",
@@ -26,4 +28,5 @@ pub(crate) fn admit(admission: &Admission, spec: &mut Value) {
         }
     }
     spec["tolerations"] = json!(tolerations);
+    Ok(())
 }

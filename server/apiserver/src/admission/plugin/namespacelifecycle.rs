@@ -1,38 +1,22 @@
 //! NamespaceLifecycle: rejects new objects in a namespace that is missing or terminating.
 
+use holdfast_machinery::admission::Attributes;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
-use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_machinery::admission::Operation;
 
-use crate::admission::Admission;
+use crate::admission::Chain;
 use crate::meta;
-use crate::storage::Txn;
 
-/// Checks that the namespace of a new object exists and is not terminating.
-pub(crate) fn admit(
-    admission: &Admission,
-    resource: &ApiResource,
-    namespace: &str,
-    object: &Value,
-    txn: &mut Txn,
-) -> Result<(), Status> {
-    let namespaces = meta::builtin("", "v1", "namespaces");
-    let key = namespaces.key("", namespace);
-    let found = admission.storage.get(&key)?;
-    let found = found.ok_or_else(|| Status::not_found(meta::object_ref(namespaces, namespace)))?;
-    let existing = found.decode_object(namespaces)?.value;
-    if meta::is_terminating(&existing) || existing["status"]["phase"] == "Terminating" {
-        let message = format!(
-            "unable to create new content in namespace {namespace} because it is being terminated"
-        );
-        let object_ref = meta::object_ref(resource, meta::field(object, "name"));
-        let cause = format!("namespace {namespace} is being terminated");
-        return Err(Status::forbidden(object_ref, &message).with_cause(
-            "NamespaceTerminating",
-            cause,
-            "metadata.namespace",
-        ));
+pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>, object: &mut Value) -> Result<(), Status> {
+    if attrs.operation != Operation::Create || !attrs.resource.namespaced {
+        return Ok(());
     }
-    txn.compare_mod_revision(&key, found.revision);
-    Ok(())
+    let (namespace, name) = (chain.existing_namespace()?, attrs.namespace);
+    if !meta::is_terminating(&namespace) && namespace["status"]["phase"] != "Terminating" {
+        return Ok(());
+    }
+    let message = format!("unable to create new content in namespace {name} because it is being terminated");
+    let cause = format!("namespace {name} is being terminated");
+    Err(attrs.forbidden(object, &message).with_cause("NamespaceTerminating", cause, "metadata.namespace"))
 }

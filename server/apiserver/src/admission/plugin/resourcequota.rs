@@ -3,27 +3,23 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_machinery::admission::resourcequota;
+use holdfast_machinery::admission::{Attributes, Operation, resourcequota};
 use holdfast_machinery::admission::resourcequota::QuotaError;
 use holdfast_machinery::apiextensions::without_conversion;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
-use holdfast_machinery::scheme::api_resource::ApiResource;
 
-use crate::admission::{Admission, forbidden};
+use crate::admission::{Admission, Chain};
 use crate::meta;
-use crate::options::AdmissionPlugin;
-use crate::storage::{Txn, codec};
+use crate::storage::codec;
 
 /// Charges a write to every quota of the namespace.
-pub(crate) fn admit(
-    admission: &Admission,
-    resource: &ApiResource,
-    old: Option<&Value>,
-    object: &Value,
-    txn: &mut Txn,
-) -> Result<(), Status> {
-    if !admission.is_enabled(AdmissionPlugin::ResourceQuota) {
+pub(in crate::admission) fn validate(chain: &mut Chain<'_>, attrs: &Attributes<'_>, object: &Value) -> Result<(), Status> {
+    let (admission, resource) = (chain.admission, &**attrs.resource);
+    let old = (attrs.operation == Operation::Update).then_some(attrs.old);
+    // Of other resources, only the number of objects is counted.
+    let has_usage = || ["pods", "persistentvolumeclaims", "services"].iter().any(|plural| attrs.is_for("", plural));
+    if !resource.namespaced || old.is_some() && !has_usage() {
         return Ok(());
     }
     let namespace = meta::field(object, "namespace");
@@ -46,11 +42,11 @@ pub(crate) fn admit(
             Ok(None) => {}
             Ok(Some(charged)) => {
                 let key = quotas.key(namespace, meta::field(&quota, "name"));
-                txn.compare_mod_revision(&key, revision);
-                txn.put(&key, codec::encode(quotas, &charged), 0);
+                chain.txn.compare_mod_revision(&key, revision);
+                chain.txn.put(&key, codec::encode(quotas, &charged), 0);
             }
             Err(QuotaError::Forbidden(message) | QuotaError::StatusUnknown(message)) => {
-                return Err(forbidden(resource, object, &message));
+                return Err(attrs.forbidden(object, &message));
             }
         }
     }

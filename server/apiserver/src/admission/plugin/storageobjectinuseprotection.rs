@@ -1,33 +1,33 @@
-//! StorageObjectInUseProtection: adds the protection finalizer to volumes and claims.
+//! StorageObjectInUseProtection: adds the protection finalizer to volumes, claims and their attribute classes.
 
-use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_machinery::admission::Attributes;
+use holdfast_machinery::json::Value;
+use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::admission::Operation;
 
-use crate::admission::Admission;
+use crate::admission::Chain;
 use crate::meta;
-use crate::options::AdmissionPlugin;
 
-/// Returns the finalizer that protects a volume or a claim while it is in use. The protection controller removes it.
+/// Returns the finalizer that protects an object while it is in use. The protection controller removes it.
 pub(crate) fn protection_finalizer(kind: &str) -> Option<&'static str> {
     match kind {
         "PersistentVolumeClaim" => Some("kubernetes.io/pvc-protection"),
         "PersistentVolume" => Some("kubernetes.io/pv-protection"),
+        "VolumeAttributesClass" => Some("kubernetes.io/vac-protection"),
         _ => None,
     }
 }
 
-pub(crate) fn admit(admission: &Admission, resource: &ApiResource, object: &mut Value) {
-    let Some(finalizer) = protection_finalizer(&resource.kind)
-        .filter(|_| admission.is_enabled(AdmissionPlugin::StorageObjectInUseProtection))
-    else {
-        return;
-    };
-    if meta::is_terminating(object) || meta::finalizers(object).contains(&finalizer) {
-        return;
+/// Unlike upstream's plugin, this also runs on update, where upstream's controller would restore the finalizer.
+pub(in crate::admission) fn admit(_: &mut Chain<'_>, attrs: &Attributes<'_>, object: &mut Value) -> Result<(), Status> {
+    if let Some(finalizer) = protection_finalizer(&attrs.resource.kind)
+        && attrs.resource.custom.is_none()
+        && attrs.operation != Operation::Delete
+        && attrs.subresource.is_empty()
+        && !meta::is_terminating(attrs.old)
+        && !meta::finalizers(object).contains(&finalizer)
+    {
+        meta::push(&mut object["metadata"]["finalizers"], finalizer.into());
     }
-    let finalizers = &mut object["metadata"]["finalizers"];
-    match finalizers.as_array_mut() {
-        Some(finalizers) => finalizers.push(json!(finalizer)),
-        None => *finalizers = json!([finalizer]),
-    }
+    Ok(())
 }

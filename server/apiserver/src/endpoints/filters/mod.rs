@@ -48,6 +48,8 @@ pub(crate) struct RequestContext<'a> {
     user: Option<Arc<UserInfo>>,
     /// Whether the path names a served resource.
     pub(crate) is_served_resource: bool,
+    /// The warnings to send if the request fails.
+    pub(crate) error_warnings: Vec<String>,
 }
 
 impl Handler {
@@ -69,6 +71,7 @@ impl Handler {
             audit_context: AuditContext::default(),
             user: None,
             is_served_resource: false,
+            error_warnings: Vec::new(),
         };
         let response = match cross_site_check {
             Ok(()) => self.run_filters(&mut context).await,
@@ -92,6 +95,7 @@ impl Handler {
             }
             _ => response::status(&error, negotiation::prefers_protobuf_errors(&info.headers)),
         });
+        response::add_warnings(&mut response, &context.error_warnings);
         // IDs never repeat. Marking the header as sensitive keeps it out of the HPACK table.
         let mut id = info.id.clone();
         id.set_sensitive(true);
@@ -107,6 +111,7 @@ impl Handler {
         context: &mut RequestContext<'_>,
     ) -> Result<Response<Body>, Status> {
         for _ in 0..MAX_AUTH_ATTEMPTS {
+            context.error_warnings.clear();
             let auth = self.authenticate_and_authorize(context).await?;
             let response = self.route(context, &auth).await;
             // A read may have caught up to a revision at which the permission is revoked. A write checks that in its

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use holdfast_machinery::admission::Operation;
+use holdfast_machinery::admission::podsecurity::forbid_privileged;
 use holdfast_machinery::apiextensions::{validate_cel_rules, without_conversion};
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
@@ -9,8 +11,9 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_machinery::scheme::defaulting;
 use holdfast_machinery::validation;
 
+use super::update::check_name;
 use super::{Outcome, WritePlan};
-use crate::admission::plugin::storageobjectinuseprotection;
+use crate::admission::Chain;
 use crate::meta;
 use crate::registry::{Registry, strategy_for};
 use crate::request::Request;
@@ -20,19 +23,29 @@ use crate::storage::codec::Object;
 impl Registry {
     /// Plans the creation of an object that already has its defaults and `managedFields`. Unless `is_caught_up`, only
     /// the transaction checks whether the name is free.
-    pub(super) fn plan_create(
+    pub(super) async fn plan_create(
         &self,
         request: &Request,
+        chain: &mut Chain<'_>,
         mut new: Object,
-        mut txn: Txn,
         mut warnings: Vec<String>,
         is_caught_up: bool,
     ) -> Result<WritePlan, Status> {
-        let (resource, object) = (&request.resource, &mut new.value);
+        let (resource, namespace) = (&request.resource, &request.target.namespace);
+        let (attrs, mut txn) = (chain.attributes(Operation::Create, None), Txn::default());
+        chain.admit(&attrs, &mut new).await?;
+        let object = &mut new.value;
+        // A webhook may have changed these.
+        ensure_namespace(resource, namespace, object)?;
+        if !request.target.name.is_empty() {
+            check_name(request, object)?;
+        }
+        self.admission.authorize_write(request, None, Some(object), &mut txn).await?;
         let base = meta::field(object, "generateName");
         let is_generated = meta::field(object, "name").is_empty() && !base.is_empty();
         if is_generated {
-            object["metadata"]["name"] = meta::generate_name(base).into();
+            let is_taken = |name: &str| self.storage.stored_size(&resource.key(namespace, name)) > 0;
+            object["metadata"]["name"] = chain.generate_name(base, is_taken).into();
         }
         let strategy = strategy_for(resource);
         if meta::field(object, "name").is_empty()
@@ -40,31 +53,33 @@ impl Registry {
         {
             object["metadata"]["name"] = name.into();
         }
-        set_system_fields(resource, object, request.now());
+        set_system_fields(resource, object, chain.uid(), request.now());
         // Some defaults derive from the name or the UID.
         if strategy.defaults_depend_on_metadata() {
             meta::set_defaults(resource, object)?;
         }
         let name = meta::field(object, "name").to_owned();
-        let key = resource.key(&request.target.namespace, &name);
+        let key = resource.key(namespace, &name);
         // These steps read the objects that the new one depends on. The transaction checks that they are unchanged.
-        self.admission.admit_create(request, object, &mut txn)?;
         strategy.begin_create(self, request, object, &mut txn)?;
-        storageobjectinuseprotection::admit(&self.admission, resource, object);
         defaulting::prepare_for_create(resource, object);
         strategy.prepare_for_create(self, request, object, &mut txn)?;
         let mut errors = holdfast_machinery::strategy::validate_create(resource, object);
         if let Some(crd) = &resource.custom {
             validate_cel_rules(crd, object, None, &mut errors);
         }
+        if !self.auth_options.allow_privileged {
+            errors.extend(forbid_privileged(resource, object));
+        }
         if !errors.is_empty() {
             return Err(meta::invalid(resource, &name, &errors));
         }
-        self.admission.validate_create(resource, object, &mut txn)?;
+        warnings.extend(validation::warnings::warnings(resource, object, None));
+        chain.validate(&attrs, &new).await?;
+        chain.charge_quota(&attrs, &new.value)?;
         if is_caught_up && !is_generated {
             self.check_name_free(resource, &key, &name)?;
         }
-        warnings.extend(validation::warnings::warnings(resource, object, None));
         Ok(WritePlan {
             key,
             current: None,
@@ -133,10 +148,10 @@ pub(crate) fn wipe_system_fields(object: &mut Value) {
 }
 
 /// Sets the UID, the creation timestamp and the generation.
-fn set_system_fields(resource: &ApiResource, object: &mut Value, now: i64) {
+fn set_system_fields(resource: &ApiResource, object: &mut Value, uid: &str, now: i64) {
     wipe_system_fields(object);
     let metadata = meta::metadata_mut(object);
-    metadata.insert("uid", uuid::Uuid::new_v4().to_string().into());
+    metadata.insert("uid", uid.into());
     metadata.insert("creationTimestamp", meta::timestamp(now).into());
     if resource.counts_generations {
         metadata.insert("generation", json!(1));

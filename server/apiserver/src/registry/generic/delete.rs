@@ -1,5 +1,6 @@
 //! The `delete` and `deletecollection` verbs, with graceful deletion and finalizers.
 
+use holdfast_machinery::admission::Operation;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{ErrorType, FieldError, ObjectRef, Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
@@ -9,6 +10,7 @@ use http::StatusCode;
 
 use super::Outcome;
 use super::mutation::Mutation;
+use crate::admission::Chain;
 use crate::meta;
 use crate::registry::core::pod::eviction::charge_disruption_budget;
 use crate::registry::{Registry, strategy_for};
@@ -16,6 +18,7 @@ use crate::request::path::Query;
 use crate::request::{Request, negotiation, options, type_mismatch};
 use crate::response::{List, RestResponse};
 use crate::storage::Txn;
+use crate::storage::codec::Object;
 use crate::storage::list::ListQuery;
 
 const ORPHAN: &str = "orphan";
@@ -31,6 +34,8 @@ pub(crate) struct DeleteOptions {
     pub(crate) resource_version: Option<String>,
     /// Whether this is an eviction, which a PodDisruptionBudget must allow and is charged for.
     pub(crate) is_eviction: bool,
+    /// Whether the delete is a consequence of another request, which policies and webhooks have already admitted.
+    pub(crate) skips_admission: bool,
 }
 
 impl DeleteOptions {
@@ -97,7 +102,23 @@ impl DeleteOptions {
             uid: text(&sent["preconditions"]["uid"]),
             resource_version: text(&sent["preconditions"]["resourceVersion"]),
             is_eviction: false,
+            skips_admission: false,
         })
+    }
+
+    /// Returns the options as policies and webhooks see them.
+    pub(super) fn to_value(&self) -> Value {
+        fn present<const COUNT: usize>(fields: [(&str, Value); COUNT]) -> Value {
+            fields.into_iter().filter(|(_, value)| !value.is_null()).collect()
+        }
+        let preconditions = (self.uid.is_some() || self.resource_version.is_some()).then(|| {
+            present([("uid", json!(self.uid)), ("resourceVersion", json!(self.resource_version))])
+        });
+        present([
+            ("gracePeriodSeconds", json!(self.grace_period_seconds)),
+            ("preconditions", preconditions.into()),
+            ("propagationPolicy", json!(self.policy)),
+        ])
     }
 
     fn warning(&self, resource: &ApiResource) -> Option<String> {
@@ -173,23 +194,28 @@ impl Registry {
     }
 
     /// Checks a delete. Returns the object marked as terminating, or `None` if it can be removed immediately.
-    pub(crate) fn before_delete(
+    pub(super) async fn plan_delete(
         &self,
         request: &Request,
-        object: &Value,
+        chain: &mut Chain<'_>,
+        old: &Object,
         delete_options: &DeleteOptions,
         txn: &mut Txn,
-    ) -> Result<Option<Value>, Status> {
-        check_preconditions(&request.resource, object, delete_options)?;
+    ) -> Result<Option<Object>, Status> {
+        self.admission.authorize_write(request, Some(&old.value), None, txn).await?;
+        check_preconditions(&request.resource, &old.value, delete_options)?;
         if delete_options.is_eviction {
-            charge_disruption_budget(self, object, txn)?;
+            charge_disruption_budget(self, &old.value, txn)?;
+        } else {
+            let (attrs, mut none) = (chain.attributes(Operation::Delete, Some(old)), Object::default());
+            chain.admit(&attrs, &mut none).await?;
+            chain.validate(&attrs, &none).await?;
         }
-        Ok(mark_for_deletion(
-            &request.resource,
-            object,
-            delete_options,
-            request.now(),
-        ))
+        let marked = mark_for_deletion(&request.resource, &old.value, delete_options, request.now());
+        Ok(marked.map(|value| Object {
+            value,
+            managed_fields: old.managed_fields.clone(),
+        }))
     }
 }
 

@@ -17,6 +17,7 @@ pub(crate) mod watch;
 
 use std::sync::Arc;
 
+use holdfast_machinery::admission::Operation;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
@@ -28,7 +29,9 @@ use self::delete::{DeleteOptions, is_deletion_pending};
 use self::mutation::{DecodedBody, Mutation};
 use self::patch::Patch;
 use super::apiextensions::customresource::{check_crd_current, require_crd_unchanged};
+use super::core::pod::binding;
 use super::{Registry, strategy_for};
+use crate::admission::Chain;
 use crate::meta;
 use crate::request::negotiation::Representation;
 use crate::request::{Request, negotiation};
@@ -191,18 +194,27 @@ impl Registry {
             Mutation::Delete(delete_options) => delete_options.is_dry_run,
             _ => request.is_dry_run(),
         };
+        let mut chain = self.admission_chain(request, mutation, is_dry_run);
+        // A webhook must not get a stale object, nor be called a second time just to confirm a rejection.
+        let calls_webhook = request.bulkhead.is_some();
+        if calls_webhook {
+            request.auth.revalidate(&self.storage).await?;
+            check_crd_current(self, &request.resource).await?;
+        }
         for attempt in 0..MAX_WRITE_ATTEMPTS {
             // A stale read is safe for an internal update: controllers see every change, and then reconcile again.
-            let is_caught_up = attempt > 0 || matches!(mutation, Mutation::Internal(_));
+            let is_caught_up = attempt > 0 || calls_webhook || matches!(mutation, Mutation::Internal(_));
             let _memory = self.reserve_memory(request, mutation).await?;
             let mut unchanged = None;
             let mut warnings = Vec::new();
             let sent = mutation.decode_body(request, &mut warnings)?;
+            chain.begin_attempt(is_caught_up)?;
             match self
-                .plan(request, (mutation, sent), warnings, is_caught_up)
+                .plan(request, &mut chain, (mutation, sent), warnings, is_caught_up)
                 .await
             {
-                Ok(plan) if plan.outcome != Outcome::Unchanged && !is_dry_run => {
+                Ok(mut plan) if plan.outcome != Outcome::Unchanged && !is_dry_run => {
+                    chain.finish_attempt(&mut plan.txn);
                     if let Some(written) = self.commit(request, mutation, plan).await? {
                         return Ok(written);
                     }
@@ -220,6 +232,7 @@ impl Registry {
             if let Some(plan) = unchanged
                 && self.storage.get(&plan.key)?.as_ref().map(revision)
                     == plan.current.as_ref().map(revision)
+                && chain.is_attempt_current()
             {
                 return Ok(plan.into_result(None));
             }
@@ -228,6 +241,21 @@ impl Registry {
             &request.resource,
             &request.target.name,
         ))
+    }
+
+    /// Returns the admission chain of a write. Policies and webhooks do not apply to the objects that the server itself
+    /// creates and updates, so that they cannot keep it from starting.
+    fn admission_chain<'a>(&'a self, request: &'a Request, mutation: Mutation<'a>, is_dry_run: bool) -> Chain<'a> {
+        let (request, has_hooks) = match mutation {
+            Mutation::Bind(original, _) => (original, true),
+            Mutation::Delete(delete_options) => (request, !delete_options.skips_admission),
+            _ => (request, !request.is_internal),
+        };
+        let mut chain = self.admission.chain(request, is_dry_run, has_hooks);
+        if let Mutation::Delete(delete_options) = mutation {
+            chain.set_delete_options(delete_options.to_value());
+        }
+        chain
     }
 
     /// Waits until the stored object may be decoded.
@@ -241,9 +269,11 @@ impl Registry {
         }
         let bytes = self.storage.stored_size(&request.key());
         let webhook = self.storage.webhooks.for_resource(&request.resource);
-        let budget = webhook
-            .as_ref()
-            .map_or(&self.decode_budget, |webhook| &webhook.decode_budget);
+        let budget = match (&webhook, &request.bulkhead) {
+            (Some(webhook), _) => &webhook.decode_budget,
+            (None, Some(bulkhead)) => &bulkhead.decode_budget,
+            (None, None) => &self.decode_budget,
+        };
         let peak = &self.metrics.decoded_peak_bytes;
         budget.acquire(bytes, peak).await
     }
@@ -251,6 +281,7 @@ impl Registry {
     async fn plan(
         &self,
         request: &Request,
+        chain: &mut Chain<'_>,
         (mutation, sent): (Mutation<'_>, DecodedBody),
         mut warnings: Vec<String>,
         is_caught_up: bool,
@@ -260,7 +291,6 @@ impl Registry {
             Mutation::Create(_) => None,
             _ => self.storage.get_converted(resource, &key).await?,
         };
-        let mut txn = Txn::default();
         let Some(stored) = &current else {
             let is_rejected = matches!(mutation, Mutation::Update) && !resource.creates_on_update;
             let subresource = &request.target.subresource;
@@ -272,102 +302,79 @@ impl Registry {
             let new = self
                 .apply_mutation(request, resource, (mutation, sent), None, &mut warnings)
                 .await?;
-            self.admission
-                .authorize_write(request, None, Some(&new.value), &mut txn)
-                .await?;
-            let is_create = matches!(mutation, Mutation::Create(_));
-            let mut plan =
-                self.plan_create(request, new, txn, warnings, is_caught_up && is_create)?;
+            let is_caught_up = is_caught_up && matches!(mutation, Mutation::Create(_));
+            let mut plan = self.plan_create(request, chain, new, warnings, is_caught_up).await?;
             drop_applied_nulls(resource, mutation, &mut plan.object.value)?;
             return Ok(plan);
         };
-        let (old, mut new);
-        if let Mutation::Delete(delete_options) = mutation {
-            old = stored.decode_object(resource)?;
-            self.admission
-                .authorize_write(request, Some(&old.value), None, &mut txn)
-                .await?;
-            let Some(value) = self.before_delete(request, &old.value, delete_options, &mut txn)?
-            else {
-                return Ok(WritePlan {
-                    key,
-                    current,
-                    object: old,
-                    outcome: Outcome::Deleted,
-                    txn,
-                    warnings,
-                });
-            };
-            new = Object {
-                value,
-                managed_fields: old.managed_fields.clone(),
-            };
-        } else {
-            old = stored.decode_object(resource)?;
-            new = match request.target.subresource.as_str() {
-                "scale" => {
-                    Box::pin(self.apply_scale_mutation(
-                        request,
-                        (mutation, sent),
-                        &old,
-                        &mut warnings,
-                    ))
-                    .await?
-                }
-                _ => {
-                    self.apply_mutation(
-                        request,
-                        resource,
-                        (mutation, sent),
-                        Some(&old),
-                        &mut warnings,
-                    )
-                    .await?
-                }
-            };
-        }
+        let (old, mut txn) = (stored.decode_object(resource)?, Txn::default());
+        let new = match mutation {
+            Mutation::Delete(delete_options) => self.plan_delete(request, chain, &old, delete_options, &mut txn).await?,
+            _ => Some(self.plan_update(request, chain, (mutation, sent), &old, &mut txn, &mut warnings).await?),
+        };
         let is_client_write = !matches!(mutation, Mutation::Delete(_) | Mutation::Internal(_));
-        if is_client_write {
-            self.admission
-                .authorize_write(request, Some(&old.value), Some(&new.value), &mut txn)
-                .await?;
-            warnings.extend(update::before_update(
-                self,
-                request,
-                &old.value,
-                &mut new.value,
-            )?);
-            drop_applied_nulls(resource, mutation, &mut new.value)?;
-        }
-        let is_same = new.value == old.value
-            && fieldmanager::equal_ignoring_timestamps(&new.managed_fields, &old.managed_fields);
-        let outcome = if is_same
-            && !(is_client_write && self.storage.needs_migration(resource, &key)?)
-        {
-            new = old;
-            Outcome::Unchanged
-        } else if meta::is_terminating(&new.value) && !is_deletion_pending(resource, &new.value) {
-            Outcome::Deleted
-        } else {
-            strategy_for(resource).begin_update(
-                self,
-                request,
-                &old.value,
-                &mut new.value,
-                &mut txn,
-            )?;
-            self.admission
-                .validate_update(resource, &old.value, &new.value, &mut txn)?;
-            Outcome::Updated
+        let (object, outcome) = match new {
+            None => (old, Outcome::Deleted),
+            Some(mut new) => {
+                let is_same = new.value == old.value
+                    && fieldmanager::equal_ignoring_timestamps(&new.managed_fields, &old.managed_fields)
+                    && !(is_client_write && self.storage.needs_migration(resource, &key)?);
+                let is_deleted = meta::is_terminating(&new.value) && !is_deletion_pending(resource, &new.value);
+                if !is_same && !is_deleted {
+                    strategy_for(resource).begin_update(self, request, &old.value, &mut new.value, &mut txn)?;
+                }
+                if matches!(mutation, Mutation::Update | Mutation::Patch(_) | Mutation::Apply) {
+                    validate_update(request, chain, &old, &new).await?;
+                }
+                if is_same {
+                    (old, Outcome::Unchanged)
+                } else if is_deleted {
+                    (new, Outcome::Deleted)
+                } else {
+                    chain.charge_quota(&chain.attributes(Operation::Update, Some(&old)), &new.value)?;
+                    (new, Outcome::Updated)
+                }
+            }
         };
         Ok(WritePlan {
             key,
             current,
-            object: new,
+            object,
             outcome,
             txn,
             warnings,
         })
+    }
+
+    /// Returns the updated object, after the mutating admission phase, the strategy and validation.
+    async fn plan_update(
+        &self,
+        request: &Request,
+        chain: &mut Chain<'_>,
+        (mutation, sent): (Mutation<'_>, DecodedBody),
+        old: &Object,
+        txn: &mut Txn,
+        warnings: &mut Vec<String>,
+    ) -> Result<Object, Status> {
+        let resource = &request.resource;
+        let mut new = match mutation {
+            Mutation::Bind(_, binding) => Box::pin(binding::plan(chain, binding, old, request.now())).await?,
+            _ if request.target.subresource == "scale" => {
+                Box::pin(self.apply_scale_mutation(request, chain, (mutation, sent), old, warnings)).await?
+            }
+            _ => {
+                let mut new = self.apply_mutation(request, resource, (mutation, sent), Some(old), warnings).await?;
+                if matches!(mutation, Mutation::Internal(_)) {
+                    return Ok(new);
+                }
+                chain.admit(&chain.attributes(Operation::Update, Some(old)), &mut new).await?;
+                new
+            }
+        };
+        self.admission.authorize_write(request, Some(&old.value), Some(&new.value), txn).await?;
+        warnings.extend(update::before_update(self, request, &old.value, &mut new.value)?);
+        drop_applied_nulls(resource, mutation, &mut new.value)?;
+        Ok(new)
     }
 
     /// Commits a plan in one transaction. Returns `None` if something that it was derived from has changed.
@@ -436,6 +443,15 @@ impl Registry {
             lease,
         }))))
     }
+}
+
+/// Runs the validating admission phase for an update, even if it changes nothing.
+async fn validate_update(request: &Request, chain: &mut Chain<'_>, old: &Object, new: &Object) -> Result<(), Status> {
+    if request.target.subresource != "scale" {
+        return chain.validate(&chain.attributes(Operation::Update, Some(old)), new).await;
+    }
+    let [old, new] = [old, new].map(|object| Object::unmanaged(scale::to_scale(&request.resource, &object.value)));
+    Box::pin(chain.validate(&scale::attributes(chain, &old), &new)).await
 }
 
 /// Drops the nulls that an apply has left in fields that are not `nullable`. As in upstream, validation and the

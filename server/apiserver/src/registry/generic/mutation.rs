@@ -24,8 +24,8 @@ pub(crate) enum Mutation<'a> {
     Update,
     Patch(&'a Patch),
     Apply,
-    /// Binds a pod to a node. No field manager is recorded.
-    Bind(&'a (dyn Fn(&mut Value) -> Result<(), Status> + Sync)),
+    /// Binds a pod to a node: the request as the client sent it, and its Binding. No field manager is recorded.
+    Bind(&'a Request, &'a Value),
     /// An update by the server itself, which skips strategies' update rules and validation.
     Internal(&'a (dyn Fn(&mut Value) + Sync)),
     Delete(&'a DeleteOptions),
@@ -78,7 +78,7 @@ impl Mutation<'_> {
                 value: decode_apply_body(request, warnings)?,
                 managed_fields: None,
             }),
-            Self::Patch(_) | Self::Bind(_) | Self::Internal(_) | Self::Delete(_) => {
+            Self::Patch(_) | Self::Bind(..) | Self::Internal(_) | Self::Delete(_) => {
                 Ok(DecodedBody::default())
             }
         }
@@ -163,11 +163,6 @@ impl Registry {
                 check_name(request, &patched)?;
                 DecodedBody::new(resource, patched)?
             }
-            (Mutation::Bind(bind), Some(old)) => {
-                let mut new = old.clone();
-                bind(&mut new.value)?;
-                return Ok(new);
-            }
             (Mutation::Internal(modify), Some(old)) => {
                 let mut value = old.value.clone();
                 modify(&mut value);
@@ -176,7 +171,7 @@ impl Registry {
                     managed_fields: None,
                 }
             }
-            (Mutation::Delete(_), _) | (_, None) => {
+            (Mutation::Delete(_) | Mutation::Bind(..), _) | (_, None) => {
                 return Err(Status::not_found(request.object_ref()));
             }
         };

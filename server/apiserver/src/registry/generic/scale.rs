@@ -1,5 +1,6 @@
 //! The `scale` subresource: the replica count, in the same form for every resource.
 
+use holdfast_machinery::admission::{Attributes, Operation};
 use holdfast_machinery::apiextensions::Scale;
 use holdfast_machinery::fieldmanager;
 use holdfast_machinery::json::{Map, Value, json};
@@ -8,6 +9,7 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_machinery::selector::labels::LabelSelector;
 
 use super::mutation::{DecodedBody, Mutation};
+use crate::admission::Chain;
 use crate::meta;
 use crate::registry::Registry;
 use crate::request::Request;
@@ -35,6 +37,7 @@ impl Registry {
     pub(crate) async fn apply_scale_mutation(
         &self,
         request: &Request,
+        chain: &mut Chain<'_>,
         mutation: (Mutation<'_>, DecodedBody),
         old: &Object,
         warnings: &mut Vec<String>,
@@ -48,7 +51,7 @@ impl Registry {
         if paths.is_some_and(|paths| get_path(&old.value, &paths.spec_replicas).is_null()) {
             before.value["spec"]["replicas"] = json!(UNSET_REPLICAS);
         }
-        let desired = self
+        let mut desired = self
             .apply_mutation(
                 request,
                 ApiResource::scale(),
@@ -57,6 +60,7 @@ impl Registry {
                 warnings,
             )
             .await?;
+        chain.admit(&attributes(chain, &before), &mut desired).await?;
         let replicas = desired.value["spec"]["replicas"].as_i64().unwrap_or(0);
         if let Some(paths) = paths.filter(|_| replicas == i64::from(UNSET_REPLICAS)) {
             return Err(Status::bad_request(format!(
@@ -94,6 +98,14 @@ impl Registry {
             )
             .into(),
         })
+    }
+}
+
+/// Describes the update of a `Scale` to admission.
+pub(super) fn attributes<'a>(chain: &Chain<'a>, old: &'a Object) -> Attributes<'a> {
+    Attributes {
+        subresource_kind: Some(ApiResource::scale()),
+        ..chain.attributes(Operation::Update, Some(old))
     }
 }
 

@@ -43,7 +43,7 @@ pub(crate) trait Strategy: Sync {
         false
     }
 
-    /// Runs on create after the mutating admission plugins, while the object still has the client's status.
+    /// Runs on create after the mutating admission phase, while the object still has the client's status.
     fn begin_create(
         &self,
         _api: &Registry,

@@ -1,5 +1,6 @@
 //! The steps of an update before it is stored: preconditions, immutable fields, the strategy and validation.
 
+use holdfast_machinery::admission::podsecurity::forbid_privileged;
 use holdfast_machinery::json::{Text, Value, json};
 use holdfast_machinery::meta::status::{ErrorType, FieldError, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
@@ -26,7 +27,6 @@ pub(crate) fn before_update(
     check_preconditions(request, old, new)?;
     restore_immutable_fields(resource, old, new, subresource);
     strategy_for(resource).prepare_for_update(registry, old, new, subresource);
-    registry.admission.admit_update(resource, new, subresource);
     defaulting::prepare_for_update(resource, new, old);
     if !matches!(subresource, "status" | "binding") {
         update_generation(resource, old, new);
@@ -37,6 +37,9 @@ pub(crate) fn before_update(
         .as_ref()
         .map(|crd| apiextensions::validate_cel_rules(crd, new, Some(old), &mut errors));
     let mut found = ratcheted.unwrap_or_default();
+    if !registry.auth_options.allow_privileged && matches!(subresource, "" | "ephemeralcontainers") {
+        errors.extend(forbid_privileged(resource, new));
+    }
     if !errors.is_empty() {
         return Err(meta::invalid(resource, &request.target.name, &errors));
     }

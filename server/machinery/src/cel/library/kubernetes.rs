@@ -1,4 +1,4 @@
-//! The Kubernetes quantity, semver and format libraries.
+//! The Kubernetes quantity, semver, format and JSON patch libraries.
 
 use std::cmp::Ordering;
 
@@ -50,6 +50,7 @@ pub(super) static ALL: &[Function] = &[
             errors => meter.optional(Some(meter.list(errors.iter().map(|error| meter.string(error)))?)),
         }
     }),
+    function!("jsonpatch.escapeKey", "(string)string", Scan(1), |meter| [Str(key)] => meter.string(key.replace('~', "~0").replace('/', "~1"))),
     named!("dns1123Label"),
     named!("dns1123Subdomain"),
     named!("dns1035Label"),

@@ -19,6 +19,7 @@ macro_rules! function {
     };
 }
 
+pub(super) mod authorization;
 pub(super) mod format;
 pub(super) mod kubernetes;
 mod lists;
@@ -80,6 +81,7 @@ pub(super) fn named(name: &str) -> &'static [Overload] {
             strings::ALL,
             network::ALL,
             kubernetes::ALL,
+            authorization::ALL,
         ];
         for function in tables.into_iter().flatten() {
             let (substitute, signatures) = function
@@ -151,6 +153,11 @@ pub(super) fn parse_type(rest: &mut &'static str, substitute: &'static str) -> T
         "quantity" => Type::Primitive("kubernetes.Quantity"),
         "semver" => Type::Primitive("kubernetes.Semver"),
         "format" => Type::Primitive("kubernetes.NamedFormat"),
+        "authorizer" => Type::Primitive(authorization::AUTHORIZER),
+        "resourcecheck" => Type::Primitive(authorization::RESOURCE_CHECK),
+        "groupcheck" => Type::Primitive("kubernetes.authorization.GroupCheck"),
+        "pathcheck" => Type::Primitive("kubernetes.authorization.PathCheck"),
+        "decision" => Type::Primitive("kubernetes.authorization.Decision"),
         "optional" => Type::Parameterized("optional_type", parameters.into()),
         name if parameters.is_empty() => Type::Primitive(name),
         name => Type::Parameterized(name, parameters.into()),

@@ -143,19 +143,6 @@ pub(crate) fn check_service_account(
     }
 }
 
-/// Warns that Pod Security labels have no effect, because Pod Security admission is not implemented.
-pub(crate) fn check_pod_security(labels: &Field<'_>, errs: &mut ErrorList) {
-    for mode in ["enforce", "audit", "warn"] {
-        let label = labels.key(&format!("pod-security.kubernetes.io/{mode}"));
-        if label.is_set() && label.as_str() != "privileged" {
-            errs.warn(format!(
-                "{}: has no effect: Holdfast does not implement Pod Security admission, and accepts privileged pods in this namespace",
-                label.path
-            ));
-        }
-    }
-}
-
 /// Warns if a quota for requests exceeds the one for limits.
 pub(crate) fn check_quota(hard: &Field<'_>, errs: &mut ErrorList) {
     let quantity = |name: &str| Quantity::from_value(hard.key(name).value).ok();

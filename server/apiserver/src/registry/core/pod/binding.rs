@@ -5,6 +5,7 @@ use holdfast_machinery::meta::status::{ObjectRef, Reason, Status};
 use http::StatusCode;
 
 use super::success_response;
+use crate::admission::Chain;
 use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::create::ensure_namespace;
@@ -12,6 +13,7 @@ use crate::registry::generic::mutation::Mutation;
 use crate::request::Request;
 use crate::request::path::Target;
 use crate::response::RestResponse;
+use crate::storage::codec::Object;
 
 impl Registry {
     /// Assigns an unscheduled pod to a node. The Binding names the pod, and so may the path.
@@ -24,40 +26,6 @@ impl Registry {
                 "name in URL does not match name in Binding object",
             ));
         }
-        let target = &binding["target"];
-        let node = target["name"].as_str().unwrap_or_default().to_owned();
-        let kind = target["kind"].as_str().unwrap_or_default();
-        if node.is_empty() || !matches!(kind, "" | "Node") {
-            // Upstream uses this status code too.
-            return Err(Status::new(
-                Reason::Unknown,
-                "a pod can only be bound to a Node, by its name",
-            ));
-        }
-        let now = request.now();
-        let mutation = |pod: &mut Value| -> Result<(), Status> {
-            check_unbound(pod, &name)?;
-            pod["spec"]["nodeName"] = json!(node);
-            // The client may specify the UID and the resourceVersion as preconditions.
-            for field in ["uid", "resourceVersion"] {
-                let sent = meta::field(&binding, field);
-                if !sent.is_empty() {
-                    pod["metadata"][field] = json!(sent);
-                }
-            }
-            for field in ["annotations", "labels"] {
-                let added = binding["metadata"][field].as_object();
-                for (name, value) in added.into_iter().flatten() {
-                    pod["metadata"][field][name] = value.clone();
-                }
-            }
-            if let Some(status) = pod["status"].as_object_mut() {
-                status.remove("nominatedNodeName");
-            }
-            let scheduled = json!({ "type": "PodScheduled", "status": "True" });
-            meta::set_condition(pod, scheduled, now);
-            Ok(())
-        };
         let pod = Request {
             resource: meta::builtin("", "v1", "pods").clone(),
             target: Target {
@@ -67,9 +35,41 @@ impl Registry {
             },
             ..request.clone()
         };
-        self.write(&pod, Mutation::Bind(&mutation)).await?;
+        self.write(&pod, Mutation::Bind(request, &binding)).await?;
         Ok(success_response(StatusCode::CREATED))
     }
+}
+
+/// Admits a Binding, and returns the pod with it applied.
+pub(crate) async fn plan(chain: &mut Chain<'_>, binding: &Value, old: &Object, now: i64) -> Result<Object, Status> {
+    let binding = chain.admit_body(meta::builtin("", "v1", "bindings"), binding.clone()).await?;
+    let target = &binding["target"];
+    if target["name"].text().is_empty() || !matches!(target["kind"].text(), "" | "Node") {
+        // Upstream uses this status code too.
+        return Err(Status::new(Reason::Unknown, "a pod can only be bound to a Node, by its name"));
+    }
+    check_unbound(&old.value, meta::field(&old.value, "name"))?;
+    let mut new = old.clone();
+    let pod = &mut new.value;
+    pod["spec"]["nodeName"] = target["name"].clone();
+    // The client may specify the UID and the resourceVersion as preconditions.
+    for field in ["uid", "resourceVersion"] {
+        let sent = meta::field(&binding, field);
+        if !sent.is_empty() {
+            pod["metadata"][field] = json!(sent);
+        }
+    }
+    for field in ["annotations", "labels"] {
+        let added = binding["metadata"][field].as_object();
+        for (name, value) in added.into_iter().flatten() {
+            pod["metadata"][field][name] = value.clone();
+        }
+    }
+    if let Some(status) = pod["status"].as_object_mut() {
+        status.remove("nominatedNodeName");
+    }
+    meta::set_condition(pod, json!({ "type": "PodScheduled", "status": "True" }), now);
+    Ok(new)
 }
 
 /// Checks that a pod may be bound.

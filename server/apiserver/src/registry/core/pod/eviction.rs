@@ -3,12 +3,14 @@
 
 use holdfast_machinery::json::{Map, Value, json};
 use holdfast_machinery::meta::status::{ObjectRef, Reason, Status};
+use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_machinery::selector::labels::LabelSelector;
 use http::StatusCode;
 
 use super::success_response;
 use crate::meta;
 use crate::registry::Registry;
+use crate::registry::generic::create::ensure_namespace;
 use crate::registry::generic::delete::DeleteOptions;
 use crate::registry::generic::mutation::Mutation;
 use crate::request::Request;
@@ -18,17 +20,20 @@ use crate::storage::{Txn, codec};
 impl Registry {
     /// Deletes a pod, if its PodDisruptionBudget allows it.
     pub(crate) async fn evict(&self, request: &Request) -> Result<RestResponse, Status> {
-        let eviction = request.decode_body_as(("policy", "v1", "Eviction"))?;
+        let mut eviction = request.decode_body_as(("policy", "v1", "Eviction"))?;
+        ensure_namespace(&request.resource, &request.target.namespace, &mut eviction)?;
+        // The transaction compares only the budgets that this member knows, so it must know all of them.
+        self.storage.read_barrier().await?;
+        let is_dry_run = request.is_dry_run() || !eviction["deleteOptions"]["dryRun"].items().is_empty();
+        let eviction = self.admission.admit_subresource(request, ApiResource::eviction(), eviction, is_dry_run).await?;
         if meta::field(&eviction, "name") != request.target.name {
             return Err(Status::bad_request(
                 "name in URL does not match name in Eviction object",
             ));
         }
         let mut delete_options = DeleteOptions::parse(&eviction["deleteOptions"], &request.query)?;
-        delete_options.is_dry_run |= request.is_dry_run();
-        delete_options.is_eviction = true;
-        // The transaction compares only the budgets that this member knows, so it must know all of them.
-        self.storage.read_barrier().await?;
+        delete_options.is_dry_run |= is_dry_run;
+        (delete_options.is_eviction, delete_options.skips_admission) = (true, true);
         self.write(request, Mutation::Delete(&delete_options))
             .await?;
         Ok(success_response(StatusCode::CREATED))
