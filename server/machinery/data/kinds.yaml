@@ -36,7 +36,7 @@
 - {kind: ResourceQuota, plural: resourcequotas, shortNames: [quota], returnsDeleted: true, subresources: [{name: status}]}
 - {kind: Secret, plural: secrets, selectable: [type]}
 - {kind: ServiceAccount, plural: serviceaccounts, shortNames: [sa], returnsDeleted: true, subresources: [{name: token, group: authentication.k8s.io, version: v1, kind: TokenRequest, verbs: [create]}]}
-- {kind: Service, plural: services, shortNames: [svc], categories: [all], prefix: services/specs, names: serviceLabel, returnsDeleted: true, createsOnUpdate: true, selectable: [spec.clusterIP, spec.type], subresources: [{name: proxy, kind: ServiceProxyOptions, verbs: [create, delete, get, patch, update]}, {name: status}]}
+- {kind: Service, plural: services, shortNames: [svc], categories: [all], prefix: services/specs, names: label, returnsDeleted: true, createsOnUpdate: true, selectable: [spec.clusterIP, spec.type], subresources: [{name: proxy, kind: ServiceProxyOptions, verbs: [create, delete, get, patch, update]}, {name: status}]}
 
 - {group: apiregistration.k8s.io, kind: APIService, plural: apiservices, namespaced: false, categories: [api-extensions], prefix: apiregistration.k8s.io/apiservices, names: path, needsVersion: true, subresources: [{name: status}]}
 
@@ -44,7 +44,7 @@
 - {group: apps, kind: DaemonSet, plural: daemonsets, shortNames: [ds], categories: [all], countsGenerations: true, subresources: [{name: status}]}
 - {group: apps, kind: Deployment, plural: deployments, shortNames: [deploy], categories: [all], countsGenerations: true, subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
 - {group: apps, kind: ReplicaSet, plural: replicasets, shortNames: [rs], categories: [all], countsGenerations: true, selectable: [status.replicas], subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
-- {group: apps, kind: StatefulSet, plural: statefulsets, shortNames: [sts], categories: [all], countsGenerations: true, subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
+- {group: apps, kind: StatefulSet, plural: statefulsets, names: label, shortNames: [sts], categories: [all], countsGenerations: true, subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
 
 # Shares its storage with core events.
 - {group: events.k8s.io, kind: Event, plural: events, shortNames: [ev], names: path, createsOnUpdate: true, ttl: 3600, storedAs: {group: "", version: v1}, selectable: [reason, regarding.apiVersion, regarding.fieldPath, regarding.kind, regarding.name, regarding.namespace, regarding.resourceVersion, regarding.uid, reportingController, type]}
@@ -63,7 +63,7 @@
 - {group: batch, kind: CronJob, plural: cronjobs, shortNames: [cj], categories: [all], countsGenerations: true, selectable: [status.successful], subresources: [{name: status}]}
 - {group: batch, kind: Job, plural: jobs, categories: [all], countsGenerations: true, selectable: [status.successful], subresources: [{name: status}]}
 
-- {group: certificates.k8s.io, kind: CertificateSigningRequest, plural: certificatesigningrequests, namespaced: false, shortNames: [csr], selectable: [spec.signerName], subresources: [{name: approval}, {name: status}]}
+- {group: certificates.k8s.io, kind: CertificateSigningRequest, plural: certificatesigningrequests, names: path, namespaced: false, shortNames: [csr], selectable: [spec.signerName], subresources: [{name: approval}, {name: status}]}
 - {group: certificates.k8s.io, kind: ClusterTrustBundle, plural: clustertrustbundles, namespaced: false, names: path, needsVersion: true, selectable: [spec.signerName]}
 - {group: certificates.k8s.io, kind: PodCertificateRequest, plural: podcertificaterequests, needsVersion: true, selectable: [spec.nodeName, spec.podName, spec.signerName], subresources: [{name: status}]}
 

@@ -40,13 +40,13 @@ impl Registry {
                     .await?
             }
             "SelfSubjectAccessReview" => {
-                validate_access_review(request, spec, user)?;
+                validate_access_review(request, &review, user)?;
                 self.review_access(user, spec).await
             }
             _ => {
                 let mut other = UserInfo::deserialize(spec).unwrap_or_default();
                 string_field(spec, "user").clone_into(&mut other.name);
-                validate_access_review(request, spec, &other)?;
+                validate_access_review(request, &review, &other)?;
                 self.review_access(&other, spec).await
             }
         };

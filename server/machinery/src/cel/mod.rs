@@ -85,6 +85,11 @@ pub struct Program {
     depth: usize,
 }
 
+/// Parses an expression without checking its names or types.
+pub(crate) fn check_syntax(source: &str) -> Result<(), String> {
+    parser::parse(source).map(drop).map_err(|issue| ast::format_issues(source, vec![issue]))
+}
+
 impl Program {
     /// Compiles an expression. The newest functions are only available if `is_stored` is set, so that the previous
     /// release can compile every newly written expression.

@@ -1,21 +1,28 @@
-//! Maps the check names in `data/rules.yaml` and `data/warnings.yaml` to functions.
+//! Maps the check names in `data/rules/` to functions.
 
 use super::batch;
+use super::certificates;
 use super::cluster;
 use super::config;
 use super::container;
+use super::devices;
 use super::error_list::ErrorList;
 use super::event;
 use super::field::Field;
+use super::flowcontrol;
 use super::ip;
+use super::job_status;
 use super::labels;
+use super::metadata;
 use super::names;
 use super::network;
 use super::pod;
+use super::pod_status;
 use super::rbac;
 use super::registration;
 use super::resources::{self, Context};
 use super::scheduling;
+use super::security;
 use super::service;
 use super::storage;
 use super::volume;
@@ -37,6 +44,18 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "subdomain" => |field, errs| errs.check_name(field, NameRule::Subdomain),
         "path" => |field, errs| errs.check_name(field, NameRule::Path),
         "host" => |field, errs| errs.invalid_each(field, names::subdomain(field.as_str())),
+        "hostLabel" => |field, errs| errs.invalid_each(field, names::label(field.as_str())),
+        "namePrefix" => |field, errs| errs.invalid_each(field, names::generate_name_errors(NameRule::Subdomain, field.as_str())),
+        "labelValue" => |field, errs| errs.invalid_each(field, names::label_value(field.as_str())),
+        "domainPath" => network::check_domain_path,
+        "notAnIp" => network::check_not_ip,
+        "signerName" => certificates::check_signer_name,
+        "driverName" => storage::check_driver_name,
+        "nonNegativeQuantity" => resources::check_non_negative,
+        "positiveQuantity" => resources::check_positive,
+        "containerResourceName" => |field, errs| resources::check_name(field, field.as_str(), Context::Container, errs),
+        "extendedResourceName" => resources::check_extended_name,
+        "finalizer" => metadata::check_finalizer,
         "qualified" => |field, errs| errs.invalid_each(field, names::qualified(field.as_str())),
         "configKey" => |field, errs| errs.invalid_each(field, names::config_key(field.as_str())),
         "envVarName" => |field, errs| errs.invalid_each(field, names::env_var(field.as_str())),
@@ -53,26 +72,38 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "noBacksteps" => volume::check_no_backsteps,
         // Lists and maps.
         "unique" => |list, errs| errs.check_unique(list.items()),
-        "uniqueNames" => |list, errs| errs.check_unique_names(list),
+        "wildcardAlone" => flowcontrol::check_wildcard,
+        "userAnnotations" => labels::check_user_annotations,
+        "claimMetadata" => metadata::check_template,
+        "ipPair" => ip::check_pair,
+        "canonicalPrefix" => ip::check_canonical_cidr,
+        "interfaceAddress" => ip::check_interface_address,
         "labels" => labels::check,
         "selector" => labels::check_selector,
-        "resources" => |field, errs| resources::check_requirements(field, Context::Any, errs),
-        "containerResources" => |map, errs| resources::check_all(map, Context::Container, errs),
+        "podResources" => resources::check_pod_level,
+        "overhead" => resources::check_overhead,
         "quotaResources" => |map, errs| resources::check_all(map, Context::Quota, errs),
         "nodeResources" => cluster::check_node_resources,
         // Pods.
         "template" => pod::check_template,
-        "templateMetadata" => pod::check_metadata,
         "hostNetwork" => pod::check_host_network,
-        "sysctlName" => pod::check_sysctl_name,
+        "sysctlName" => security::check_sysctl_name,
+        "windowsUser" => security::check_windows_user,
+        "podSecurity" => security::check_pod_spec,
         "dns" => pod::check_dns,
         "searches" => pod::check_searches,
         "schedulingGates" => pod::check_gates,
         "containerPorts" => container::check_ports,
         "requiredPort" => container::check_required_port,
         "envVarSource" => container::check_sources,
-        "fieldRef" => container::check_field,
+        "envFieldRef" => |field, errs| container::check_field(field, &container::ENV_FIELDS, errs),
+        "volumeFieldRef" => |field, errs| container::check_field(field, &container::VOLUME_FIELDS, errs),
         "resourceFieldRef" => container::check_resource,
+        "projectedPaths" => volume::check_projected_paths,
+        "flexOptions" => volume::check_flex_options,
+        "trustBundleRef" => certificates::check_bundle_reference,
+        "podCertificateLifetime" => certificates::check_max_expiration,
+        "labelKeys" => scheduling::check_label_keys,
         "envFrom" => container::check_env_from,
         "headers" => container::check_headers,
         "tolerationValue" => scheduling::check_toleration,
@@ -92,8 +123,14 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "rollingDaemonSet" => workload::check_rolling_daemon_set,
         "rollingStatefulSet" => workload::check_rolling_stateful_set,
         "maxReplicas" => workload::check_max_replicas,
+        "scaleTarget" => |field, errs| workload::check_reference(field, field.at("kind").as_str() == "ReplicationController", errs),
+        "describedObject" => |field, errs| workload::check_reference(field, true, errs),
+        "scaleToZero" => workload::check_scale_to_zero,
+        "statefulSetTemplate" => workload::check_stateful_set_template,
         "metric" => workload::check_metric,
         "jobRestartPolicy" => batch::check_restart_policy,
+        "jobIndexes" => batch::check_indexes,
+        "podFailurePolicy" => batch::check_pod_failure_policy,
         "timeZone" => batch::check_zone,
         // Storage.
         "accessModes" => storage::check_modes,
@@ -101,6 +138,10 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "volumeSource" => storage::check_source,
         "recycledPath" => storage::check_recycled,
         "storageRequest" => storage::check_storage_request,
+        "dataSources" => storage::check_data_sources,
+        "allocatedStorage" => storage::check_allocated,
+        "topologyKeys" => storage::check_topology_keys,
+        "attachmentMetadata" => storage::check_attachment_metadata,
         "provisioner" => storage::check_provisioner,
         "parameters" => storage::check_parameters,
         // Networking.
@@ -114,12 +155,28 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "wildcardHost" => network::check_host,
         "exactPath" => network::check_path,
         "backend" => network::check_backend,
-        "controller" => network::check_controller,
         "policyTypes" => network::check_policy_types,
         "policyPort" => network::check_policy_port,
         "ipBlock" => network::check_block,
         // Other resources.
         "nonResourceRule" => rbac::check_paths,
+        "taintAnnotation" => scheduling::check_taint_annotation,
+        "declaredFeatures" => cluster::check_declared_features,
+        "flowVerbs" => flowcontrol::check_verbs,
+        "flowNamespaces" => flowcontrol::check_namespaces,
+        "nonResourceUrls" => flowcontrol::check_urls,
+        "handSize" => flowcontrol::check_hand_size,
+        "selectorRequirement" => labels::check_any_requirement,
+        // Devices.
+        "poolName" => devices::check_pool_name,
+        "attributeName" => devices::check_fully_qualified_name,
+        "deviceSelector" => devices::check_selector_expression,
+        "deviceData" => devices::check_data,
+        "requestNames" => devices::check_request_references,
+        "counters" => devices::check_counters,
+        "bindingConditions" => devices::check_binding_conditions,
+        "sliceNodes" => devices::check_node_selection,
+        "device" => devices::check_device,
         "scopes" => cluster::check_scopes,
         "selectedScopes" => cluster::check_selected_scopes,
         "limits" => cluster::check_limits,
@@ -154,7 +211,8 @@ pub(super) fn comparison(name: &str) -> Option<Comparison> {
     let check: Comparison = match name {
         "pod" => pod::check,
         "replicaStatus" => workload::check_replica_status,
-        "statefulSetUpdate" => workload::check_stateful_set,
+        "podStatus" => pod_status::check,
+        "jobStatus" => job_status::check,
         "job" => batch::check_job,
         "schedule" => batch::check_schedule,
         "cronJob" => batch::check_cron_job,
@@ -166,7 +224,18 @@ pub(super) fn comparison(name: &str) -> Option<Comparison> {
         "nodeUpdate" => cluster::check_node,
         "scopesUpdate" => cluster::check_scope_update,
         "priorityClass" => cluster::check_priority_class,
-        "trustBundleName" => config::check_trust_bundle_name,
+        "trustBundle" => certificates::check_trust_bundle,
+        "signingRequest" => certificates::check_signing_request,
+        "approval" => certificates::check_approval,
+        "signing" => certificates::check_signing,
+        "podCertificateRequest" => certificates::check_pod_request,
+        "podCertificateStatus" => certificates::check_pod_request_status,
+        "claimStatus" => devices::check_claim_status,
+        "csiNodeUpdate" => storage::check_csi_node,
+        "serviceCidr" => network::check_service_cidr,
+        "ipAddress" => network::check_ip_address,
+        "ingressClassAnnotation" => network::check_class_annotation,
+        "migrationStatus" => cluster::check_migration_status,
         "configMap" => config::check_config_map,
         "secret" => config::check_secret,
         "coreEvent" => event::check_core,

@@ -1,4 +1,4 @@
-//! Checks for Nodes, ResourceQuotas, LimitRanges and PriorityClasses.
+//! Checks for Nodes, ResourceQuotas, LimitRanges, PriorityClasses and StorageVersionMigrations.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -44,12 +44,40 @@ pub(super) fn check_node(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut Er
             errs.duplicate(&address);
         }
     }
+    errs.forbid_change(&new.at("spec.externalID"), &old.at("spec.externalID"), "may not be updated");
     for (field, displayed) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
         let (now, before) = (new.at("spec").at(field), old.at("spec").at(field));
         if !before.is_empty() {
             let detail =
                 format!("node updates may not change {displayed} except from \"\" to valid");
             errs.forbid_change(&now, &before, &detail);
+        }
+    }
+}
+
+/// Checks that the features of a node are sorted.
+pub(super) fn check_declared_features(features: &Field<'_>, errs: &mut ErrorList) {
+    for (previous, feature) in features.items().zip(features.items().skip(1)) {
+        if previous.as_str() > feature.as_str() {
+            errs.invalid(&feature, "list must be sorted alphabetically");
+        }
+    }
+}
+
+/// Checks that the outcome and the resourceVersion of a migration are final.
+pub(super) fn check_migration_status(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let Some(old) = old else { return };
+    let (status, before) = (new.at("status"), old.at("status"));
+    if !before.at("resourceVersion").is_empty() {
+        errs.check_immutable(&status.at("resourceVersion"), &before.at("resourceVersion"));
+    }
+    let conditions = status.at("conditions");
+    if status.has_condition("Succeeded", "True") && status.has_condition("Failed", "True") {
+        errs.invalid(&conditions, "Both success and failed conditions cannot be true at the same time");
+    }
+    for (kind, name) in [("Succeeded", "Success"), ("Failed", "Failed")] {
+        if before.has_condition(kind, "True") && !status.has_condition(kind, "True") {
+            errs.invalid(&conditions, format!("{name} condition cannot be set to false once it is true"));
         }
     }
 }
@@ -281,6 +309,12 @@ fn check_order(limit: &Field<'_>, key: &str, errs: &mut ErrorList) {
             let detail = format!("{low} {min} is greater than {high} {max}");
             errs.invalid(&entry(reported), detail);
         }
+    }
+    if let (Some(limit), Some(request)) = (quantity("default"), quantity("defaultRequest"))
+        && limit != request
+        && !resources::may_be_overcommitted(key)
+    {
+        errs.invalid(&entry("defaultRequest"), format!("default value {limit} must equal to defaultRequest value {request} in {key}"));
     }
     let ratio = entry("maxLimitRequestRatio");
     let Ok(max) = Quantity::from_value(ratio.value) else {

@@ -1,4 +1,4 @@
-//! Checks for ConfigMaps, Secrets and ClusterTrustBundles.
+//! Checks for ConfigMaps and Secrets.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -139,27 +139,4 @@ fn check_json_object(field: &Field<'_>, errs: &mut ErrorList) {
     let detail =
         format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}");
     errs.invalid_value(field, json!(REDACTED), detail);
-}
-
-/// Checks that a ClusterTrustBundle's name is prefixed with its signer, so that one signer cannot impersonate another.
-pub(super) fn check_trust_bundle_name(
-    new: &Field<'_>,
-    _: Option<&Field<'_>>,
-    errs: &mut ErrorList,
-) {
-    let (name, signer) = (new.at("metadata.name"), new.at("spec.signerName").as_str());
-    let prefix = format!("{}:", signer.replace('/', ":"));
-    if signer.is_empty() && name.as_str().contains(':') {
-        errs.invalid(
-            &name,
-            "ClusterTrustBundle without signer name must not have \":\" in its name",
-        );
-    } else if !signer.is_empty() && !name.as_str().starts_with(&prefix) {
-        errs.invalid(
-            &name,
-            format!(
-                "ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"
-            ),
-        );
-    }
 }

@@ -5,11 +5,13 @@ use std::collections::{BTreeSet, HashSet};
 use super::error_list::ErrorList;
 use super::field::Field;
 use super::resources::{self, Context};
-use super::{ip, names, rules, volume};
-use crate::json::{Value, json};
+use super::{names, rules, volume};
+use crate::json::json;
+use crate::resource::quantity::Quantity;
+use crate::scheme::api_resource::NameRule;
 
 /// The pod fields that the downward API exposes to environment variables.
-const FIELDS: [&str; 9] = [
+pub(super) const ENV_FIELDS: [&str; 9] = [
     "metadata.name",
     "metadata.namespace",
     "metadata.uid",
@@ -20,6 +22,12 @@ const FIELDS: [&str; 9] = [
     "status.podIP",
     "status.podIPs",
 ];
+
+/// The pod fields that the downward API exposes to volumes.
+pub(super) const VOLUME_FIELDS: [&str; 5] = ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
+
+/// The divisors of resources that are counted in bytes.
+const BYTE_DIVISORS: [&str; 13] = ["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
 
 /// The container resources that the downward API exposes to environment variables.
 const RESOURCES: [&str; 6] = [
@@ -43,6 +51,9 @@ const LIFECYCLE_FIELDS: [&str; 4] = [
 pub(super) struct PodContext<'a> {
     /// The names of volumes that may be used as devices.
     pub(super) claim_volumes: BTreeSet<&'a str>,
+    /// The names of `emptyDir` volumes, from which environment files may be read.
+    pub(super) empty_dirs: BTreeSet<&'a str>,
+    pub(super) restart_policy: &'a str,
     /// The names of all valid volumes.
     pub(super) volume_names: BTreeSet<&'a str>,
     /// The names of the pod's resource claims.
@@ -51,6 +62,11 @@ pub(super) struct PodContext<'a> {
     pub(super) unknown_claim: String,
     /// The termination grace period in seconds.
     pub(super) grace_period: i64,
+}
+
+/// Iterates over the init containers, containers and ephemeral containers of a pod.
+pub(super) fn all<'a>(spec: &Field<'a>) -> impl Iterator<Item = Field<'a>> + use<'a> {
+    ["initContainers", "containers", "ephemeralContainers"].map(|list| spec.at(list).items()).into_iter().flatten()
 }
 
 /// Checks the containers, init containers and ephemeral containers of a pod.
@@ -78,6 +94,11 @@ pub(super) fn check_all(spec: &Field<'_>, pod: &PodContext<'_>, errs: &mut Error
             check_lifecycle_and_probes(&container, pod, errs);
             continue;
         }
+        for policy in container.at("resizePolicy").items().map(|item| item.at("restartPolicy")) {
+            if policy.as_str() == "RestartContainer" {
+                errs.invalid(&policy, "must not be set to 'RestartContainer' for non-sidecar initContainers");
+            }
+        }
         for field in LIFECYCLE_FIELDS.iter().map(|field| container.at(field)) {
             if field.is_set() {
                 let detail = "may not be set for init containers without restartPolicy=Always";
@@ -93,13 +114,7 @@ pub(super) fn check_all(spec: &Field<'_>, pod: &PodContext<'_>, errs: &mut Error
         if !target.is_empty() && !targets.contains(target.as_str()) {
             errs.not_found(&target, "");
         }
-        let forbidden = ["ports"].iter().chain(&LIFECYCLE_FIELDS[1..]);
-        for field in forbidden.chain(&["lifecycle", "resources"]) {
-            if !container.at(field).is_empty() {
-                let detail = "cannot be set for an Ephemeral Container";
-                errs.forbidden(&container.at(field), detail);
-            }
-        }
+        rules::check("EphemeralContainer", &container, errs);
     }
 }
 
@@ -111,29 +126,49 @@ fn check_unique_name<'a>(name: &Field<'a>, seen: &mut HashSet<&'a str>, errs: &m
 
 fn check_common(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) {
     rules::check("Container", container, errs);
-    check_mounts(&container.at("volumeMounts"), pod, errs);
+    check_env_files(container, pod, errs);
+    check_mounts(container, pod, errs);
     check_devices(&container.at("volumeDevices"), pod, errs);
+    check_device_overlap(container, errs);
     let policies = ["Always", "IfNotPresent", "Never"];
     errs.check_enum(&container.at("imagePullPolicy"), &policies);
     let resources = container.at("resources");
     resources::check_requirements(&resources, Context::Container, errs);
-    for claim in resources.at("claims").items() {
-        let name = claim.at("name").with_path(&claim.path);
-        match name.as_str() {
-            "" => errs.required(&name, ""),
-            claim_name if pod.claims.contains(claim_name) => {}
-            _ => errs.not_found(&name, &pod.unknown_claim),
+    check_claims(&resources.at("claims"), pod, errs);
+    let resize_policies = container.at("resizePolicy");
+    if pod.restart_policy == "Never" && resize_policies.items().any(|policy| policy.at("restartPolicy").as_str() != "NotRequired") {
+        errs.invalid(&resize_policies, "must be 'NotRequired' when pod `restartPolicy` is 'Never'");
+    }
+}
+
+/// Checks that a container uses each claim of the pod, or each request of it, at most once.
+fn check_claims(claims: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) {
+    let (mut names, mut requests) = (HashSet::new(), HashSet::new());
+    for claim in claims.items() {
+        let (name, request) = (claim.at("name").with_path(&claim.path), claim.at("request"));
+        if name.is_empty() {
+            errs.required(&name, "");
+            continue;
+        }
+        errs.check_name(&request, NameRule::Label);
+        let overlaps = !names.insert(name.as_str()) && (request.is_empty() || requests.contains(&(name.as_str(), "")));
+        if !requests.insert((name.as_str(), request.as_str())) || overlaps {
+            errs.duplicate(&name);
+        }
+        if !pod.claims.contains(name.as_str()) {
+            errs.not_found(&name, &pod.unknown_claim);
         }
     }
-    for policy in container.at("resizePolicy").items() {
-        rules::check("ContainerResizePolicy", &policy, errs);
-    }
-    let security = container.at("securityContext");
-    rules::check("SecurityContext", &security, errs);
-    let escalation = security.at("allowPrivilegeEscalation");
-    if escalation.value == &Value::Bool(false) && security.at("privileged").is_true() {
-        let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
-        errs.invalid(&security, detail);
+}
+
+fn check_env_files(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) {
+    for variable in container.at("env").items().filter(|variable| variable.value["valueFrom"]["fileKeyRef"].is_object()) {
+        let volume = variable.at("valueFrom.fileKeyRef.volumeName");
+        if !pod.volume_names.contains(volume.as_str()) {
+            errs.not_found(&volume, "");
+        } else if !pod.empty_dirs.contains(volume.as_str()) {
+            errs.invalid(&volume, "referenced volume must be of type emptyDir");
+        }
     }
 }
 
@@ -178,9 +213,6 @@ fn check_host_ports<'a>(containers: &mut dyn Iterator<Item = Field<'a>>, errs: &
         if !seen.insert(key.clone()) {
             errs.duplicate_value(&host, json!(key), "");
         }
-        if !address.is_empty() {
-            ip::check(&address, errs);
-        }
     }
 }
 
@@ -190,7 +222,7 @@ pub(super) fn check_sources(variable: &Field<'_>, errs: &mut ErrorList) {
     let detail = match source.len() {
         _ if !source.is_set() => return,
         0 => {
-            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"
+            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"
         }
         _ if !variable.at("value").is_empty() => "may not be specified when `value` is not empty",
         1 => return,
@@ -200,31 +232,40 @@ pub(super) fn check_sources(variable: &Field<'_>, errs: &mut ErrorList) {
 }
 
 /// Checks a `fieldRef`.
-pub(super) fn check_field(reference: &Field<'_>, errs: &mut ErrorList) {
+pub(super) fn check_field(reference: &Field<'_>, supported: &[&str], errs: &mut ErrorList) {
     let path = reference.at("fieldPath");
     let key = |prefix: &str| {
         let key = path.as_str().strip_prefix(prefix);
         key.and_then(|rest| rest.strip_suffix("']"))
     };
-    if let Some(key) = key("metadata.annotations['") {
+    let version = reference.at("apiVersion").as_str();
+    if !matches!(version, "" | "v1") {
+        errs.invalid_str(&path, format!("error converting fieldPath: unsupported pod version: {version}"));
+    } else if let Some(key) = key("metadata.annotations['") {
         errs.invalid_each(reference, names::qualified(&key.to_lowercase()));
     } else if let Some(key) = key("metadata.labels['") {
         errs.invalid_each(reference, names::qualified(key));
     } else if path.is_empty() {
         errs.required(&path, "");
-    } else {
-        errs.check_enum(&path, &FIELDS);
+    } else if path.as_str() != "spec.host" || !supported.contains(&"spec.nodeName") {
+        errs.check_enum(&path, supported);
     }
 }
 
-/// Checks the resource of a `resourceFieldRef`.
-pub(super) fn check_resource(resource: &Field<'_>, errs: &mut ErrorList) {
-    let huge_pages = ["limits.hugepages-", "requests.hugepages-"];
-    if !huge_pages
-        .iter()
-        .any(|prefix| resource.as_str().starts_with(prefix))
-    {
-        errs.check_enum(resource, &RESOURCES);
+/// Checks a `resourceFieldRef`.
+pub(super) fn check_resource(reference: &Field<'_>, errs: &mut ErrorList) {
+    let (resource, divisor) = (reference.at("resource"), reference.at("divisor"));
+    let (list, name) = resource.as_str().split_once('.').unwrap_or_default();
+    let is_huge_pages = matches!(list, "limits" | "requests") && name.starts_with("hugepages-");
+    if !is_huge_pages && !RESOURCES.contains(&resource.as_str()) {
+        return errs.check_required_enum(&resource, &RESOURCES);
+    }
+    let (supported, listed) = match name {
+        "cpu" => (&["1m", "1"][..], "1m and 1".to_owned()),
+        _ => (&BYTE_DIVISORS[..], BYTE_DIVISORS.join(", ")),
+    };
+    if Quantity::from_value(divisor.value).is_ok_and(|divisor| !divisor.is_zero() && !supported.contains(&divisor.to_string().as_str())) {
+        errs.invalid_value(&divisor, resource.value.clone(), format!("only divisor's values {listed} are supported with the {name} resource"));
     }
 }
 
@@ -242,7 +283,8 @@ pub(super) fn check_env_from(environments: &Field<'_>, errs: &mut ErrorList) {
     }
 }
 
-fn check_mounts(mounts: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) {
+fn check_mounts(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) {
+    let mounts = container.at("volumeMounts");
     let mut seen = HashSet::new();
     for mount in mounts.items() {
         let (name, path) = (mount.at("name"), mount.at("mountPath"));
@@ -264,7 +306,36 @@ fn check_mounts(mounts: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) 
         }
         volume::check_descending(&field("subPathExpr"), errs);
         let kinds = ["Bidirectional", "HostToContainer", "None"];
-        errs.check_enum(&field("mountPropagation"), &kinds);
+        let (propagation, recursive) = (field("mountPropagation"), field("recursiveReadOnly"));
+        errs.check_enum(&propagation, &kinds);
+        if propagation.as_str() == "Bidirectional" && !container.at("securityContext.privileged").is_true() {
+            errs.forbidden(&propagation, "Bidirectional mount propagation is available only to privileged containers");
+        }
+        errs.check_enum(&recursive, &["Disabled", "Enabled", "IfPossible"]);
+        if matches!(recursive.as_str(), "Enabled" | "IfPossible") {
+            if !mount.at("readOnly").is_true() {
+                errs.forbidden(&recursive, "may only be specified when readOnly is true");
+            }
+            if propagation.is_set() && propagation.as_str() != "None" {
+                errs.forbidden(&recursive, "may only be specified when mountPropagation is None or not specified");
+            }
+        }
+    }
+}
+
+/// Checks that no volume or path is used for both a mount and a device.
+fn check_device_overlap(container: &Field<'_>, errs: &mut ErrorList) {
+    if container.value["volumeDevices"].is_null() {
+        return;
+    }
+    let (mounts, devices) = (("volumeMounts", "mountPath"), ("volumeDevices", "devicePath"));
+    for ((list, path), (other, other_path)) in [(mounts, devices), (devices, mounts)] {
+        for (name, other_name, what) in [("name", "name", ""), (path, other_path, " as a path")] {
+            let taken: HashSet<&str> = container.at(other).items().map(|item| item.at(other_name).as_str()).collect();
+            for field in container.at(list).items().map(|item| item.at(name)).filter(|field| taken.contains(field.as_str())) {
+                errs.invalid_str(&field, format!("must not already exist{what} in {other}"));
+            }
+        }
     }
 }
 

@@ -53,6 +53,12 @@ impl ErrorList {
         self.errors.extend(errors.into_iter().take(free));
     }
 
+    /// Removes the errors that are also in `other`.
+    pub(super) fn remove_all(&mut self, other: Self) {
+        let other: HashSet<_> = other.errors.iter().map(|error| (error.field.clone(), error.body())).collect();
+        self.errors.retain(|error| !other.contains(&(error.field.clone(), error.body())));
+    }
+
     /// Appends the errors of `other`, sorted by message.
     pub(crate) fn add_sorted(&mut self, other: Self) {
         let mut errors = other.errors;

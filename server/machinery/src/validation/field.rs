@@ -128,6 +128,12 @@ impl<'a> Field<'a> {
         self.value.as_bool() == Some(true)
     }
 
+    /// Returns whether a status has a condition of this type with this status.
+    pub(super) fn has_condition(&self, kind: &str, status: &str) -> bool {
+        let mut conditions = self.value["conditions"].items().iter();
+        conditions.any(|condition| condition["type"] == kind && condition["status"] == status)
+    }
+
     /// Returns whether the value is not null.
     pub(crate) fn is_set(&self) -> bool {
         !self.value.is_null()

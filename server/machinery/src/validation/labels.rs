@@ -40,6 +40,28 @@ pub(super) fn check_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
     }
 }
 
+/// Checks annotations that are passed on to a signer. Their keys need a domain.
+pub(super) fn check_user_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
+    check_annotations(annotations, errs);
+    for (key, _) in annotations.entries().filter(|(key, _)| !key.contains('/')) {
+        errs.invalid_value(annotations, json!(key), "must be a domain-prefixed key (such as \"acme.io/foo\")");
+    }
+}
+
+/// Checks the values of a requirement in an access review, which may have an operator of a later release.
+pub(super) fn check_any_requirement(requirement: &Field<'_>, errs: &mut ErrorList) {
+    let (operator, values) = (requirement.at("operator"), requirement.at("values"));
+    match operator.as_str() {
+        "In" | "NotIn" if values.is_empty() => {
+            errs.required(&values, "must be specified when `operator` is 'In' or 'NotIn'");
+        }
+        "Exists" | "DoesNotExist" if !values.is_empty() => {
+            errs.forbidden(&values, "may not be specified when `operator` is 'Exists' or 'DoesNotExist'");
+        }
+        _ => {}
+    }
+}
+
 /// Checks that a selector is well-formed.
 pub(super) fn check_selector(selector: &Field<'_>, errs: &mut ErrorList) {
     check(&selector.at("matchLabels"), errs);
@@ -58,17 +80,10 @@ pub(super) fn check_selector(selector: &Field<'_>, errs: &mut ErrorList) {
 /// Checks a selector requirement, except for the syntax of its values.
 pub(super) fn check_requirement(requirement: &Field<'_>, operators: &[&str], errs: &mut ErrorList) {
     let (operator, values) = (requirement.at("operator"), requirement.at("values"));
+    check_any_requirement(requirement, errs);
     match operator.as_str() {
         name if !operators.contains(&name) => {
             errs.invalid_str(&operator, "not a valid selector operator");
-        }
-        "In" | "NotIn" if values.is_empty() => {
-            let detail = "must be specified when `operator` is 'In' or 'NotIn'";
-            errs.required(&values, detail);
-        }
-        "Exists" | "DoesNotExist" if !values.is_empty() => {
-            let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
-            errs.forbidden(&values, detail);
         }
         "Gt" | "Lt" if values.len() != 1 => {
             let detail = "must be specified single value when `operator` is 'Lt' or 'Gt'";

@@ -54,6 +54,26 @@ pub(super) fn check_embedded(metadata: &Field<'_>, errs: &mut ErrorList) {
     check_common(metadata, false, errs);
 }
 
+/// Checks the metadata of a claim template, which may only have labels and annotations.
+pub(super) fn check_template(metadata: &Field<'_>, errs: &mut ErrorList) {
+    for (name, _) in metadata.entries() {
+        match name {
+            "annotations" => labels::check_annotations(&metadata.at(name), errs),
+            "labels" => labels::check(&metadata.at(name), errs),
+            _ => errs.forbidden(&metadata.at(name), "cannot be set"),
+        }
+    }
+}
+
+/// Checks a finalizer in the spec of a namespace.
+pub(super) fn check_finalizer(finalizer: &Field<'_>, errs: &mut ErrorList) {
+    let name = finalizer.as_str();
+    errs.invalid_each(finalizer, names::qualified(name));
+    if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {
+        errs.invalid_str(finalizer, "name is neither a standard finalizer name nor is it fully qualified");
+    }
+}
+
 /// Checks everything except the name and the namespace.
 fn check_common(metadata: &Field<'_>, require_standard_finalizers: bool, errs: &mut ErrorList) {
     errs.check_non_negative(&metadata.at("generation"));

@@ -1,46 +1,14 @@
 //! Validation of object names, metadata and the specs of built-in resources.
 //!
 //! Validation runs on defaulted objects whose types match the schema. It never requires a value that defaulting or the
-//! server provides (cluster IPs, job selectors, UIDs). Where upstream's strictness is unknown, it is lenient: an
-//! invalid stored object can be repaired, but a wrong rejection has no workaround.
+//! server provides (cluster IPs, job selectors, UIDs).
 //!
-//! All rules are declared in `data/rules.yaml`. Where a declarative rule is not enough, it names a check in one of the
-//! submodules. Errors have upstream's field paths, types and messages, and upstream's order as far as it is known.
-//! Where upstream prints a diff of Go structs, the changed fields are listed.
+//! All rules are declared in `data/rules/`. Where a declarative rule is not enough, it names a check in one of the
+//! submodules. Errors have upstream's types and messages. Where upstream prints a diff of Go structs, the changed fields
+//! are listed. The tests in `server/tests/api/differential/mutation/` compare the result with kube-apiserver's.
 //!
-//! What is enforced:
-//!
-//! - *All resources*: the name, the namespace if namespaced, label keys and values, annotations (keys, 256 KiB), owner
-//!   references (complete, one controller), finalizers (names, none added during deletion) and managed fields. Name,
-//!   namespace, UID and timestamps are immutable. `resourceVersion` is required if the resource disallows unconditional
-//!   updates.
-//! - *Pods and pod templates*: containers (name, image, ports, environment, volume mounts, devices, probes, lifecycle
-//!   hooks, requests within limits, claims), init and ephemeral containers, volumes (name, exactly one complete source,
-//!   items, modes), policies, DNS, security context IDs, affinity, tolerations, topology spread, scheduling gates,
-//!   hostnames and aliases, host ports. An update may only change images, shorten the deadline, add tolerations, remove
-//!   gates, and set a negative grace period to 1.
-//! - *Deployment, ReplicaSet, StatefulSet, DaemonSet, ReplicationController*: replica counts (also in the status), a
-//!   non-empty selector that matches the template, strategies, restart policy `Always`. Selectors and most StatefulSet
-//!   fields are immutable. ControllerRevision: immutable data.
-//! - *Job, CronJob*: counts, completion modes, restart policies, an immutable template once the job has started;
-//!   schedules, time zones (syntax only), concurrency policy, name length.
-//! - *HorizontalPodAutoscaler, PodDisruptionBudget*: bounds, target, metrics by type, behavior; one bound, selector.
-//! - *Service, Endpoints, EndpointSlice*: ports (names, numbers, protocols, node ports 30000-32767), types, immutable
-//!   cluster IPs, session affinity, traffic policies, external names; addresses of each type.
-//! - *Ingress, IngressClass, NetworkPolicy*: hosts, paths, backends; an immutable controller; ports, peers, CIDRs.
-//! - *ConfigMap, Secret*: keys, 1 MiB, `immutable`; base64, an immutable type, and the keys of well-known types.
-//! - *PersistentVolume, PersistentVolumeClaim, StorageClass, VolumeAttributesClass, VolumeAttachment, CSIDriver,
-//!   CSINode*: modes, capacity, one immutable volume source; a request that never shrinks to the current capacity or
-//!   below; an immutable provisioner and parameters.
-//! - *Role, ClusterRole and their bindings*: rules, subjects, an immutable `roleRef`.
-//! - *Node, Namespace, ResourceQuota, LimitRange, PriorityClass, RuntimeClass, Lease, Event*: taints, CIDRs,
-//!   quantities; finalizers; resource names, immutable scopes; the order of limits; an immutable value, reserved names;
-//!   an immutable handler; durations; namespaces.
-//! - *CustomResourceDefinition*: see [`crate::apiextensions::crd`].
-//! - *APIService, webhook configurations, admission policies, FlowSchema, PriorityLevelConfiguration*: composite names,
-//!   versions, required fields, enums. [`crate::admission`] compiles the CEL expressions.
-//!
-//! For all other resources, only the metadata is validated.
+//! An update is not rejected for an error that the stored object already has, so that such an object can still be
+//! repaired or deleted.
 //!
 //! Before validating an update, the caller must do what upstream does: carry over the UID, the timestamps, and a
 //! service's cluster IPs and node ports if they are omitted, and drop fields that do not apply to a service's new type.
@@ -54,25 +22,31 @@ use crate::scheme::api_resource::ApiResource;
 
 mod admission_policy;
 mod batch;
+mod certificates;
 mod checks;
 mod cluster;
 mod config;
 mod container;
 mod cron;
+mod devices;
 mod error_list;
 mod event;
 mod field;
+mod flowcontrol;
 mod ip;
+mod job_status;
 mod labels;
 mod metadata;
 mod names;
 mod network;
 mod pod;
+mod pod_status;
 mod rbac;
 mod registration;
 mod resources;
 pub(crate) mod rules;
 mod scheduling;
+mod security;
 mod service;
 mod storage;
 #[cfg(test)]
@@ -95,6 +69,14 @@ pub(crate) fn create_errors(resource: &ApiResource, object: &Value) -> ErrorList
     metadata::check(resource, &object.at("metadata"), &mut errs);
     check_resource(resource, &object, None, &mut errs);
     errs
+}
+
+/// Validates the attributes in the spec of an access review.
+#[must_use]
+pub fn validate_review_attributes(review: &Value) -> Vec<FieldError> {
+    let mut errs = ErrorList::default();
+    rules::check("authorization.k8s.io/SubjectAccessReview", &Field::root(review), &mut errs);
+    errs.into_errors()
 }
 
 /// Validates the name lengths in client-supplied `managedFields`. Malformed entries are ignored.
@@ -124,6 +106,19 @@ pub(crate) fn update_errors(
     old: &Value,
     subresource: &str,
 ) -> ErrorList {
+    let mut errs = all_update_errors(resource, new, old, subresource);
+    if errs.len() > 0 && !errs.is_full() {
+        let stored = match subresource {
+            "" => create_errors(resource, old),
+            "status" => all_update_errors(resource, old, old, subresource),
+            _ => return errs,
+        };
+        errs.remove_all(stored);
+    }
+    errs
+}
+
+fn all_update_errors(resource: &ApiResource, new: &Value, old: &Value, subresource: &str) -> ErrorList {
     let mut errs = ErrorList::default();
     let (new, old) = (
         to_validated_version(resource, new),
@@ -137,8 +132,8 @@ pub(crate) fn update_errors(
         pod::check_annotation_update(&new, &old, &mut errs);
     }
     match subresource {
-        "status" => {
-            let name = format!("{} status", rules::rule_set_name(resource));
+        "approval" | "finalize" | "status" => {
+            let name = format!("{} {subresource}", rules::rule_set_name(resource));
             rules::check_object(&name, &new, Some(&old), &mut errs);
         }
         "binding" => rules::check("Pod binding", &new, &mut errs),

@@ -1,13 +1,10 @@
-//! Checks for Ingresses, IngressClasses and NetworkPolicies.
+//! Checks for Ingresses, IngressClasses, NetworkPolicies, IPAddresses and ServiceCIDRs.
 
-use super::error_list::ErrorList;
+use super::error_list::{ErrorList, IMMUTABLE};
 use super::field::Field;
 use super::{ip, names};
 use crate::json::json;
 use crate::scheme::api_resource::NameRule;
-
-/// The maximum length of an IngressClass controller name.
-const MAX_CONTROLLER_LEN: usize = 250;
 
 /// Reports an Ingress that has neither rules nor a default backend.
 pub(super) fn reject_empty_ingress(spec: &Field<'_>, errs: &mut ErrorList) {
@@ -17,10 +14,34 @@ pub(super) fn reject_empty_ingress(spec: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks the host of an ingress rule.
 pub(super) fn check_ingress_host(host: &Field<'_>, errs: &mut ErrorList) {
+    check_not_ip(host, errs);
+    check_host(host, errs);
+}
+
+pub(super) fn check_not_ip(host: &Field<'_>, errs: &mut ErrorList) {
     if ip::is_address(host.as_str()) {
         errs.invalid(host, "must be a DNS name, not an IP address");
     }
-    check_host(host, errs);
+}
+
+/// Checks that a new Ingress does not name two different classes.
+pub(super) fn check_class_annotation(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let (annotation, class) = (new.at("metadata.annotations").key("kubernetes.io/ingress.class"), new.at("spec.ingressClassName"));
+    if old.is_none() && annotation.is_set() && class.is_set() && annotation.value != class.value {
+        errs.invalid(&annotation.with_path("annotations.kubernetes.io/ingress.class"), "must match `ingressClassName` when both are specified");
+    }
+}
+
+pub(super) fn check_ip_address(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
+    ip::check_canonical(&new.at("metadata.name"), errs);
+}
+
+/// Checks that an update of a ServiceCIDR at most adds the second IP family.
+pub(super) fn check_service_cidr(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+    let ranges = new.at("spec.cidrs");
+    if old.is_some_and(|old| !ranges.strings().starts_with(&old.at("spec.cidrs").strings())) {
+        errs.invalid(&ranges, IMMUTABLE);
+    }
 }
 
 /// Checks a hostname, which may be a wildcard.
@@ -58,15 +79,19 @@ pub(super) fn check_backend(backend: &Field<'_>, errs: &mut ErrorList) {
             return errs.invalid_value(backend, json!(""), detail);
         }
         (false, true) => {
-            errs.check_required(&resource.at("kind"));
-            return errs.check_required(&resource.at("name"));
+            let group = resource.at("apiGroup");
+            if group.is_set() {
+                errs.invalid_each(&group, names::subdomain(group.as_str()));
+            }
+            errs.check_required_name(&resource.at("kind"), NameRule::Path);
+            return errs.check_required_name(&resource.at("name"), NameRule::Path);
         }
         (false, false) => {
             return errs.required(backend, "resource or service backend is required");
         }
         (true, false) => {}
     }
-    errs.check_required_name(&service.at("name"), NameRule::ServiceLabel);
+    errs.check_required_name(&service.at("name"), NameRule::Label);
     let (name, number) = (service.at("port.name"), service.at("port.number"));
     let has_number = number.as_i64().unwrap_or_default() != 0;
     match (name.is_empty(), has_number) {
@@ -81,10 +106,7 @@ pub(super) fn check_backend(backend: &Field<'_>, errs: &mut ErrorList) {
 }
 
 /// Checks a domain-prefixed path such as `acme.io/foo`.
-pub(super) fn check_controller(field: &Field<'_>, errs: &mut ErrorList) {
-    if field.len() > MAX_CONTROLLER_LEN {
-        errs.too_long(field, MAX_CONTROLLER_LEN);
-    }
+pub(super) fn check_domain_path(field: &Field<'_>, errs: &mut ErrorList) {
     match field.as_str().split_once('/') {
         Some((domain, path)) if !domain.is_empty() && !path.is_empty() => {
             for detail in names::subdomain(domain) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use super::container::{self, PodContext};
 use super::error_list::ErrorList;
 use super::field::{Field, diff, semantic_eq};
-use super::{labels, names, rules, volume};
+use super::{labels, names, rules, scheduling, security, volume};
 use crate::json::Value;
 use crate::meta::MIRROR_POD_ANNOTATION;
 use crate::resource::list;
@@ -28,18 +28,20 @@ pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorLi
     }
     let spec = new.at("spec");
     check_spec(&spec, errs);
-    for kind in ["containers", "initContainers", "ephemeralContainers"] {
-        for container in spec.at(kind).items() {
-            let image = container.at("image");
-            if image.as_str() != image.as_str().trim() {
-                errs.invalid_str(&image, "must not have leading or trailing whitespace");
-            }
+    for image in container::all(&spec).map(|container| container.at("image")) {
+        if image.as_str() != image.as_str().trim() {
+            errs.invalid_str(&image, "must not have leading or trailing whitespace");
         }
+    }
+    volume::check_for_pod(new, errs);
+    if is_mirror(new) && !spec.at("resourceClaims").is_empty() {
+        errs.forbidden(new, "static pods do not support resource claims");
     }
     match old {
         Some(old) => check_update(&spec, &old.at("spec"), errs),
         None => {
-            check_annotations(new, errs);
+            check_annotations(&new.at("metadata.annotations"), &spec, errs);
+            security::check_profiles_match(&new.at("metadata.annotations"), &spec, errs);
             let (gates, ephemeral) = (spec.at("schedulingGates"), spec.at("ephemeralContainers"));
             if !ephemeral.is_empty() {
                 errs.forbidden(&ephemeral, "cannot be set on create");
@@ -67,7 +69,7 @@ pub(super) fn check_template(template: &Field<'_>, errs: &mut ErrorList) {
 }
 
 /// Checks the labels and annotations of a template. Like upstream, omits `metadata` from the paths.
-pub(super) fn check_metadata(template: &Field<'_>, errs: &mut ErrorList) {
+fn check_metadata(template: &Field<'_>, errs: &mut ErrorList) {
     let metadata = template.at("metadata");
     let field = |name: &str| {
         metadata
@@ -76,41 +78,29 @@ pub(super) fn check_metadata(template: &Field<'_>, errs: &mut ErrorList) {
     };
     labels::check(&field("labels"), errs);
     labels::check_annotations(&field("annotations"), errs);
-    check_seccomp_annotations(&field("annotations"), errs);
+    check_annotations(&field("annotations"), &template.at("spec"), errs);
+    security::check_profiles_match(&field("annotations"), &template.at("spec"), errs);
 }
 
-/// Checks the annotations of a pod that the kubelet acts on.
-fn check_annotations(pod: &Field<'_>, errs: &mut ErrorList) {
-    let annotations = pod.at("metadata.annotations");
-    let mirror = annotations.key(MIRROR_POD_ANNOTATION);
-    if mirror.is_set() && pod.at("spec.nodeName").is_empty() {
-        errs.invalid(
-            &mirror,
-            "must set spec.nodeName if mirror pod annotation is set",
-        );
-    }
-    check_seccomp_annotations(&annotations, errs);
-}
-
-fn check_seccomp_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
-    for (key, profile) in annotations.entries() {
-        if key != "seccomp.security.alpha.kubernetes.io/pod"
-            && !key.starts_with("container.seccomp.security.alpha.kubernetes.io/")
-        {
-            continue;
-        }
-        let profile = profile.with_path(format!("{}.{key}", annotations.path));
-        match profile.as_str() {
-            "runtime/default" | "docker/default" | "unconfined" => {}
-            value => match value.strip_prefix("localhost/") {
-                Some(path) => {
-                    let path = Value::from(path);
-                    volume::check_descending(&Field::root(&path).with_path(&profile.path), errs);
+/// Checks the annotations of a pod that Kubernetes acts on.
+fn check_annotations(annotations: &Field<'_>, spec: &Field<'_>, errs: &mut ErrorList) {
+    for (key, value) in annotations.entries() {
+        match key {
+            MIRROR_POD_ANNOTATION if spec.at("nodeName").is_empty() => {
+                errs.invalid(&value, "must set spec.nodeName if mirror pod annotation is set");
+            }
+            "controller.kubernetes.io/pod-deletion-cost" => {
+                let text = value.as_str();
+                let is_padded = text.starts_with('+') || (text.starts_with('0') && text != "0");
+                if is_padded || text.parse::<i32>().is_err() {
+                    errs.invalid(&value, "must be a 32bit integer");
                 }
-                None => errs.invalid(&profile, "must be a valid seccomp profile"),
-            },
+            }
+            "scheduler.alpha.kubernetes.io/tolerations" => scheduling::check_toleration_annotation(&value, errs),
+            _ => {}
         }
     }
+    security::check_profile_annotations(annotations, spec, errs);
 }
 
 /// The mirror pod and AppArmor annotations are immutable, through every subresource.
@@ -139,7 +129,7 @@ pub(super) fn check_annotation_update(new: &Field<'_>, old: &Field<'_>, errs: &m
             errs.forbidden(&value, format!("may not add {what}"));
         }
     }
-    check_annotations(new, errs);
+    check_annotations(&annotations, &new.at("spec"), errs);
 }
 
 /// Checks an update to the `ephemeralcontainers` subresource: containers can only be added.
@@ -259,26 +249,6 @@ fn is_mirror(pod: &Field<'_>) -> bool {
         .is_set()
 }
 
-/// Checks the name of a sysctl, which the kubelet turns into a path under `/proc/sys`.
-pub(super) fn check_sysctl_name(name: &Field<'_>, errs: &mut ErrorList) {
-    const MAX_LENGTH: usize = 253;
-    const SEGMENT: &str = "[a-z0-9]([-_a-z0-9]*[a-z0-9])?";
-    let is_alphanumeric = |ch: char| ch.is_ascii_lowercase() || ch.is_ascii_digit();
-    let is_segment = |segment: &str| {
-        segment.starts_with(is_alphanumeric)
-            && segment.ends_with(is_alphanumeric)
-            && segment
-                .chars()
-                .all(|ch| is_alphanumeric(ch) || "-_".contains(ch))
-    };
-    if name.len() > MAX_LENGTH || !name.as_str().split(['.', '/']).all(is_segment) {
-        let detail = format!(
-            "must have at most {MAX_LENGTH} characters and match regex ^({SEGMENT}[\\./])*{SEGMENT}$"
-        );
-        errs.invalid_str(name, detail);
-    }
-}
-
 fn check_spec(spec: &Field<'_>, errs: &mut ErrorList) {
     let (volumes, claims) = (spec.at("volumes"), spec.at("resourceClaims"));
     let volume_names = volume::check_all(&volumes, errs);
@@ -288,15 +258,16 @@ fn check_spec(spec: &Field<'_>, errs: &mut ErrorList) {
     }
     let names = claims.items().map(|claim| claim.at("name").as_str());
     let claims: BTreeSet<&str> = names.collect();
-    let claim_volumes = volumes.items().filter(|volume| {
-        let mut kinds = ["persistentVolumeClaim", "ephemeral"].iter();
-        kinds.any(|kind| volume.at(kind).is_set())
-    });
+    let volumes_of = |kinds: &[&str]| {
+        let volumes = volumes.value.items().iter();
+        let matching = volumes.filter(|volume| kinds.iter().any(|kind| !volume[kind].is_null()));
+        matching.map(|volume| volume["name"].text()).collect()
+    };
     let grace_period = spec.at("terminationGracePeriodSeconds").as_i64();
     let pod = PodContext {
-        claim_volumes: claim_volumes
-            .map(|volume| volume.at("name").as_str())
-            .collect(),
+        claim_volumes: volumes_of(&["persistentVolumeClaim", "ephemeral"]),
+        empty_dirs: volumes_of(&["emptyDir"]),
+        restart_policy: spec.at("restartPolicy").as_str(),
         volume_names,
         unknown_claim: container::unknown_claim(&claims),
         claims,
@@ -339,6 +310,12 @@ pub(super) fn check_searches(searches: &Field<'_>, errs: &mut ErrorList) {
         let detail =
             "must not have more than 2048 characters (including spaces) in the search list";
         errs.invalid(searches, detail);
+    }
+    for search in searches.items().filter(|search| search.as_str() != ".") {
+        // A label may start with an underscore, and contain more of them.
+        let domain = search.as_str().strip_suffix('.').unwrap_or(search.as_str());
+        let labels = domain.split('.').map(|label| label.strip_prefix('_').unwrap_or(label).replace('_', "-"));
+        errs.invalid_each(&search, names::subdomain(&labels.collect::<Vec<_>>().join(".")));
     }
 }
 
@@ -438,7 +415,9 @@ fn check_gated_affinity_update(new: &Field<'_>, old: &Field<'_>, errs: &mut Erro
             now.len() >= before.len()
                 && pairs.all(|(now, before)| semantic_eq(now.value, before.value))
         };
-        if !["matchExpressions", "matchFields"].iter().all(is_extended) {
+        // An empty term matches no node, so that any addition would widen it.
+        let is_widened = before.is_empty() && !term.is_empty();
+        if is_widened || !["matchExpressions", "matchFields"].iter().all(is_extended) {
             errs.invalid(
                 &term,
                 "only additions are allowed (no mutations or deletions)",

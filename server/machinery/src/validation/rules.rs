@@ -1,9 +1,10 @@
-//! Evaluates the declarative rules in `data/rules.yaml`, whose header documents the format.
+//! Evaluates the declarative rules in `data/rules/`, whose README documents the format.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{LazyLock, OnceLock};
 
+use regex::Regex;
 use serde::Deserialize;
 
 use super::checks::{self, Check, Comparison};
@@ -13,12 +14,19 @@ use crate::json::{Text, Value};
 use crate::scheme::api_resource::ApiResource;
 
 /// The embedded rule files.
-const FILES: [&str; 2] = [
-    include_str!("../../data/rules.yaml"),
-    include_str!("../../data/warnings.yaml"),
+const FILES: [&str; 9] = [
+    include_str!("../../data/rules/access.yaml"),
+    include_str!("../../data/rules/cluster.yaml"),
+    include_str!("../../data/rules/devices.yaml"),
+    include_str!("../../data/rules/networking.yaml"),
+    include_str!("../../data/rules/pods.yaml"),
+    include_str!("../../data/rules/storage.yaml"),
+    include_str!("../../data/rules/volumes.yaml"),
+    include_str!("../../data/rules/warnings.yaml"),
+    include_str!("../../data/rules/workloads.yaml"),
 ];
 
-/// One rule. The header of `rules.yaml` documents the fields.
+/// One rule. `data/rules/README.md` documents the fields.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 struct Rule {
@@ -34,6 +42,11 @@ struct Rule {
     max: Option<i64>,
     #[serde(rename = "says")]
     message: Option<String>,
+    matches: Option<Pattern>,
+    max_bytes: Option<usize>,
+    max_items: Option<usize>,
+    unique_by: Option<FieldPath>,
+    set_by: Option<Vec<FieldPath>>,
     check: Option<CheckRef>,
     immutable: bool,
     forbids_change: Option<String>,
@@ -47,6 +60,18 @@ struct When {
     not: BTreeMap<FieldPath, Vec<String>>,
     has: Vec<FieldPath>,
     lacks: Vec<FieldPath>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct Pattern(Regex);
+
+impl TryFrom<String> for Pattern {
+    type Error = regex::Error;
+
+    fn try_from(pattern: String) -> Result<Self, Self::Error> {
+        Regex::new(&pattern).map(Self)
+    }
 }
 
 /// A dotted path such as `a.b`. It is split only once, because hundreds of rules run on each object.
@@ -81,6 +106,8 @@ enum Step {
     Field(FieldPath),
     /// `[]`
     Items,
+    /// `[*]`
+    Entries,
     /// `[key]`
     Key(Box<str>),
     /// `!`
@@ -111,6 +138,7 @@ fn steps(mut path: &str) -> Vec<Step> {
             let (key, rest) = rest.split_once(']').unwrap_or((rest, ""));
             steps.push(match key {
                 "" => Step::Items,
+                "*" => Step::Entries,
                 _ => Step::Key(key.into()),
             });
             path = rest;
@@ -211,8 +239,11 @@ pub(crate) fn check_update(kind: &str, new: &Field<'_>, old: &Field<'_>, errs: &
 impl When {
     fn matches(&self, object: &Field<'_>) -> bool {
         let is_one_of = |(field, values): (&FieldPath, &Vec<String>)| {
-            let value = field.value(object).as_str().unwrap_or_default();
-            values.iter().any(|one| one == value)
+            let value = match field.value(object) {
+                value @ (Value::Bool(_) | Value::Number(_)) => Cow::Owned(value.to_string()),
+                value => Cow::Borrowed(value.as_str().unwrap_or_default()),
+            };
+            values.iter().any(|one| *one == value)
         };
         let has = |field: &FieldPath| is_present(field.value(object));
         self.is.iter().all(is_one_of)
@@ -262,6 +293,11 @@ impl Rule {
                     self.check_at(&item, rest, errs);
                 }
             }
+            Step::Entries => {
+                for (_, entry) in object.entries() {
+                    self.check_at(&entry, rest, errs);
+                }
+            }
             Step::Key(key) => {
                 let entry = object.key(key);
                 if entry.is_set() {
@@ -290,6 +326,18 @@ impl Rule {
         if !self.one_of.is_empty() && !self.one_of.iter().any(|one| one == field.as_str()) {
             errs.unsupported(field, &self.one_of);
         }
+        if let Some(Pattern(pattern)) = &self.matches
+            && !pattern.is_match(field.as_str())
+        {
+            errs.invalid_str(field, self.message.clone().unwrap_or_default());
+        }
+        if let Some(max) = self.max_bytes.filter(|max| field.len() > *max) {
+            errs.too_long(field, max);
+        }
+        if let Some(max) = self.max_items.filter(|max| field.len() > *max) {
+            return errs.too_many_with_count(field, field.len(), max);
+        }
+        self.check_duplicates(field, errs);
         match (&self.warns, self.bounds_error(field)) {
             (None, Some(message)) => errs.invalid(field, message),
             (Some(_), None) if self.min.or(self.max).is_some() => {}
@@ -304,6 +352,30 @@ impl Rule {
                 }
             }
             _ => {}
+        }
+    }
+
+    fn check_duplicates(&self, list: &Field<'_>, errs: &mut ErrorList) {
+        if let Some(key) = &self.unique_by {
+            let mut seen = HashSet::new();
+            for key in list.items().map(|item| key.resolve(&item)) {
+                if !seen.insert(key.as_str()) {
+                    errs.duplicate(&key);
+                }
+            }
+        }
+        if let Some(keys) = &self.set_by {
+            let mut seen = HashSet::new();
+            for item in list.items() {
+                let key = match keys.as_slice() {
+                    [] => item.value.clone(),
+                    [key] => key.value(&item).clone(),
+                    _ => Value::Array(keys.iter().map(|key| key.value(&item).clone()).collect()),
+                };
+                if !seen.insert(key.to_string()) {
+                    errs.duplicate_value(&item, key, "");
+                }
+            }
         }
     }
 
@@ -331,8 +403,6 @@ impl Rule {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::HashSet;
-
     use super::*;
     use crate::json::json;
     use crate::scheme::schema::{Models, Schema};
@@ -343,6 +413,7 @@ mod tests {
         steps.iter().fold(schema, |schema, step| match step {
             Step::Field(field) => field_schema(schema, field),
             Step::Items => schemas.items(schema).unwrap(),
+            Step::Entries => schemas.field(schema, "key").unwrap(),
             Step::Key(key) => schemas.field(schema, key).unwrap(),
             Step::AllowMissing => schema,
         })
@@ -366,6 +437,9 @@ mod tests {
             }
             for steps in &rule.at.0 {
                 let found = schema_at(schema, steps);
+                for key in rule.unique_by.iter().chain(rule.set_by.iter().flatten()) {
+                    field_schema(schema_at(found, &[Step::Items]), key);
+                }
                 if let Some(CheckRef::RuleSet(rule_set, _)) = &rule.check {
                     check_fields(rule_set, found, visited);
                 }
@@ -383,7 +457,7 @@ mod tests {
             let mut versions = ["v2", "v1"].iter();
             let found = versions.find_map(|version| schemas.by_gvk(group, version, kind));
             // Some rule sets are referenced only from code.
-            let mut packages = ["core.v1", "autoscaling.v2"].iter();
+            let mut packages = ["core.v1", "autoscaling.v2", "discovery.v1"].iter();
             let found = found.or_else(|| {
                 packages
                     .find_map(|package| schemas.by_name(&format!("io.k8s.api.{package}.{kind}")))

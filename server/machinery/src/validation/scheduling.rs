@@ -5,7 +5,8 @@ use std::collections::HashSet;
 use super::error_list::ErrorList;
 use super::field::Field;
 use super::{labels, names, rules};
-use crate::json::json;
+use crate::json::{Value, json};
+use crate::scheme::api_resource::NameRule;
 
 /// Checks that a toleration's value suits its operator. Errors show the value but have the operator's path.
 pub(super) fn check_toleration(toleration: &Field<'_>, errs: &mut ErrorList) {
@@ -19,8 +20,7 @@ pub(super) fn check_toleration(toleration: &Field<'_>, errs: &mut ErrorList) {
                 "value must be empty when `operator` is 'Exists'",
             );
         }
-        // `Gt` and `Lt` compare numeric taint values.
-        "Exists" | "Gt" | "Lt" => {}
+        "Exists" => {}
         _ => errs.unsupported(&operator, &["Equal", "Exists"]),
     }
 }
@@ -44,6 +44,50 @@ pub(super) fn check_taints(taints: &Field<'_>, errs: &mut ErrorList) {
         if !seen.insert((key.as_str(), effect.as_str())) {
             let detail = "taints must be unique by key and effect pair";
             errs.duplicate_value(&taint, taint.value.clone(), detail);
+        }
+    }
+}
+
+/// Checks the JSON list in a deprecated annotation.
+fn check_annotation(annotation: &Field<'_>, errs: &mut ErrorList, check: fn(&Field<'_>, &mut ErrorList)) {
+    match serde_json::from_str::<Value>(annotation.as_str()) {
+        _ if annotation.is_empty() => {}
+        Ok(list @ (Value::Array(_) | Value::Null)) => check(&Field::root(&list).with_path(&annotation.path), errs),
+        _ => errs.invalid(annotation, "must be a JSON list"),
+    }
+}
+
+pub(super) fn check_toleration_annotation(annotation: &Field<'_>, errs: &mut ErrorList) {
+    check_annotation(annotation, errs, |list, errs| list.items().for_each(|item| rules::check("Toleration", &item, errs)));
+}
+
+pub(super) fn check_taint_annotation(annotation: &Field<'_>, errs: &mut ErrorList) {
+    check_annotation(annotation, errs, check_taints);
+}
+
+/// Checks the label keys whose values are merged into the selector of an affinity term or a spread constraint.
+pub(super) fn check_label_keys(term: &Field<'_>, errs: &mut ErrorList) {
+    let (selector, matched, mismatched) = (term.at("labelSelector"), term.at("matchLabelKeys"), term.at("mismatchLabelKeys"));
+    for keys in [&matched, &mismatched].into_iter().filter(|keys| !keys.is_empty()) {
+        if selector.is_set() {
+            keys.items().for_each(|key| labels::check_key(&key, key.as_str(), errs));
+        } else {
+            errs.forbidden(keys, "must not be specified when labelSelector is not set");
+        }
+    }
+    if matched.is_empty() {
+        return;
+    }
+    // Merging adds one requirement for a key, so that only a second use is a conflict.
+    let mut used: HashSet<&str> = selector.at("matchLabels").entries().map(|(key, _)| key).collect();
+    let expressions = selector.at("matchExpressions").items().map(|expression| expression.at("key").as_str());
+    let repeated: HashSet<&str> = expressions.filter(|key| !used.insert(key)).collect();
+    let mismatched = HashSet::from_iter(mismatched.strings());
+    for key in matched.items() {
+        for (keys, other) in [(&repeated, "labelSelector"), (&mismatched, "mismatchLabelKeys")] {
+            if keys.contains(key.as_str()) {
+                errs.invalid(&key, format!("exists in both matchLabelKeys and {other}"));
+            }
         }
     }
 }
@@ -86,6 +130,10 @@ fn check_term(term: &Field<'_>, are_values_labels: bool, errs: &mut ErrorList) {
         }
         if requirement.at("key").as_str() != "metadata.name" {
             errs.invalid_str(&requirement.at("key"), "not a valid field selector key");
+            continue;
+        }
+        for value in values.items() {
+            errs.invalid_each(&value, names::name_errors(NameRule::Subdomain, value.as_str()));
         }
     }
 }
@@ -118,6 +166,7 @@ pub(super) fn check_topology_spread(constraints: &Field<'_>, errs: &mut ErrorLis
         for field in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
             errs.check_enum(&constraint.at(field), &["Honor", "Ignore"]);
         }
+        check_label_keys(&constraint, errs);
         labels::check_selector(&constraint.at("labelSelector"), errs);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use super::error_list::ErrorList;
 use super::field::Field;
 use super::{ip, names, rules};
-use crate::json::json;
+use crate::json::{Value, json};
 use crate::scheme::api_resource::NameRule;
 
 /// The node port range.
@@ -18,6 +18,7 @@ pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorLi
     if let Some(old) = old {
         check_update(&spec, &old.at("spec"), errs);
     }
+    check_annotations(&new.at("metadata.annotations"), &spec, errs);
     let (kind, ports) = (spec.at("type").as_str(), spec.at("ports"));
     let is_headless = spec.at("clusterIP").as_str() == "None"
         || spec.at("clusterIPs").strings().first() == Some(&"None");
@@ -46,6 +47,27 @@ pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorLi
         }
         rules::check("ServicePort", &port, errs);
     }
+}
+
+fn check_annotations(annotations: &Field<'_>, spec: &Field<'_>, errs: &mut ErrorList) {
+    const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
+    let (mode, hints) = (annotations.key("service.kubernetes.io/topology-mode"), annotations.key(HINTS));
+    if mode.is_set() && hints.is_set() && mode.value != hints.value {
+        errs.invalid(&mode, format!("must match annotations[{HINTS}] when both are specified"));
+    }
+    let ranges = annotations.key("service.beta.kubernetes.io/load-balancer-source-ranges");
+    if ranges.is_set() && spec.at("loadBalancerSourceRanges").is_empty() {
+        if spec.at("type").as_str() != "LoadBalancer" {
+            errs.forbidden(&ranges, "may only be used when `type` is 'LoadBalancer'");
+        }
+        for range in ranges.as_str().split(',').filter(|_| !ranges.as_str().trim().is_empty()) {
+            check_padded_cidr(range, &ranges.path, errs);
+        }
+    }
+}
+
+fn check_padded_cidr(range: &str, path: &str, errs: &mut ErrorList) {
+    ip::check_cidr(&Field::root(&Value::from(range.trim())).with_path(path), errs);
 }
 
 fn check_external_name(spec: &Field<'_>, errs: &mut ErrorList) {
@@ -97,9 +119,7 @@ pub(super) fn check_addresses(spec: &Field<'_>, errs: &mut ErrorList) {
     if !first.is_empty() && listed.is_some_and(|listed| listed != first.as_str()) {
         errs.invalid(&all, "first value must match `clusterIP`");
     }
-    if all.len() > 2 {
-        errs.invalid(&all, "may only hold up to 2 values");
-    }
+    ip::check_pair(&all, errs);
     if all.strings().contains(&"None") && all.len() > 1 {
         let detail = "must be the only value if set to 'None'";
         errs.invalid_value(&all, json!("None"), detail);
@@ -124,7 +144,7 @@ pub(super) fn check_source_ranges(spec: &Field<'_>, errs: &mut ErrorList) {
         errs.forbidden(&ranges, detail);
     }
     for range in ranges.items() {
-        ip::validate_cidr(&range, errs);
+        check_padded_cidr(range.as_str(), &range.path, errs);
     }
 }
 
@@ -182,6 +202,17 @@ fn check_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
         let field = list.with_path(format!("{}[0]", list.path));
         errs.invalid_value(&field, displayed, "may not change once set");
     }
+    let (family, old_family) = (new.at("ipFamilies").items().next(), old.at("ipFamilies").items().next());
+    if let (Some(family), Some(old_family)) = (family, old_family)
+        && now != "None"
+        && family.value != old_family.value
+    {
+        errs.invalid(&family, "may not change once set");
+    }
+    let (port, old_port) = (new.at("healthCheckNodePort"), old.at("healthCheckNodePort"));
+    if port.is_set() && old_port.is_set() && has_type(new, "LoadBalancer") && new.value["externalTrafficPolicy"] == "Local" {
+        errs.forbid_change(&port, &old_port, "field is immutable");
+    }
     let class = new.at("loadBalancerClass");
     if has_type(new, "LoadBalancer")
         && has_type(old, "LoadBalancer")
@@ -225,8 +256,7 @@ pub(super) fn check_slice(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut E
         for address in addresses.items() {
             check_address(&address, kind.as_str(), errs);
         }
-        errs.check_name(&endpoint.at("nodeName"), NameRule::Subdomain);
-        errs.check_name(&endpoint.at("hostname"), NameRule::Label);
+        rules::check("Endpoint", &endpoint, errs);
     }
     if ports.len() > 20_000 {
         return errs.too_many(&ports, 20_000);
@@ -239,8 +269,9 @@ pub(super) fn check_slice(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut E
             errs.duplicate_value(&name, json!(name.as_str()), "");
         }
         errs.check_enum(&port.at("protocol"), &["SCTP", "TCP", "UDP"]);
-        if port.at("port").is_set() {
-            errs.check_port(&port.at("port"));
+        let protocol = port.at("appProtocol");
+        if protocol.is_set() {
+            errs.invalid_each(&protocol, names::qualified(protocol.as_str()));
         }
     }
 }
@@ -254,7 +285,19 @@ fn check_address(address: &Field<'_>, kind: &str, errs: &mut ErrorList) {
         "IPv6" if !is_valid(|address| address.is_ipv6()) => {
             errs.invalid_str(address, "must be a valid IPv6 address");
         }
-        "IPv4" | "IPv6" => ip::check_non_special(address, errs),
-        _ => errs.invalid_each(address, names::subdomain(address.as_str())),
+        "IPv4" | "IPv6" => {
+            ip::check_canonical(address, errs);
+            ip::check_non_special(address, errs);
+        }
+        "FQDN" => {
+            let name = address.as_str().strip_suffix('.').unwrap_or(address.as_str());
+            errs.invalid_each(address, names::subdomain(name));
+            if !name.contains('.') {
+                errs.invalid_str(address, "should be a domain with at least two segments separated by dots");
+            } else if name.split('.').any(|label| label.len() > 63) {
+                errs.invalid_str(address, names::too_long(63));
+            }
+        }
+        _ => {}
     }
 }

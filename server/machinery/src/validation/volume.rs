@@ -1,55 +1,25 @@
 //! Checks for pod volumes. Some also apply to PersistentVolumes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::error_list::ErrorList;
 use super::field::Field;
-use super::rules;
+use super::{names, rules};
+use crate::json::json;
 use crate::scheme::api_resource::NameRule;
 
-/// The volume sources in the order in which upstream checks them, with their required fields.
-const SOURCES: [(&str, &[&str]); 29] = [
-    ("emptyDir", &[]),
-    ("hostPath", &["path"]),
-    ("gitRepo", &["repository"]),
-    ("gcePersistentDisk", &["pdName"]),
-    ("awsElasticBlockStore", &["volumeID"]),
-    ("secret", &["secretName"]),
-    ("nfs", &["server", "path"]),
-    ("iscsi", &["targetPortal", "iqn"]),
-    ("glusterfs", &["endpoints", "path"]),
-    ("flocker", &[]),
-    ("persistentVolumeClaim", &["claimName"]),
-    ("rbd", &["monitors", "image"]),
-    ("cinder", &["volumeID"]),
-    ("cephfs", &["monitors"]),
-    ("quobyte", &["registry", "volume"]),
-    ("downwardAPI", &[]),
-    ("fc", &[]),
-    ("flexVolume", &["driver"]),
-    ("configMap", &["name"]),
-    ("azureFile", &["secretName", "shareName"]),
-    ("vsphereVolume", &["volumePath"]),
-    ("photonPersistentDisk", &["pdID"]),
-    ("portworxVolume", &["volumeID"]),
-    ("azureDisk", &["diskName", "diskURI"]),
-    ("storageos", &[]),
-    ("projected", &[]),
-    ("scaleIO", &["gateway", "system", "volumeName"]),
-    ("csi", &["driver"]),
-    ("ephemeral", &["volumeClaimTemplate"]),
+/// The volume sources of pods and PersistentVolumes, in the order in which upstream checks them.
+const SOURCES: [&str; 31] = [
+    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
+    "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
+    "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",
+    "local", "image",
 ];
-
-/// Sources that only PersistentVolumes have, or that have no checks.
-const OTHER_SOURCES: [&str; 2] = ["local", "image"];
 
 /// Returns the sources that are set, in upstream's order.
 pub(super) fn sources<'a>(volume: &Field<'a>) -> Vec<Field<'a>> {
-    let names = SOURCES.iter().map(|(name, _)| *name).chain(OTHER_SOURCES);
-    names
-        .map(|name| volume.at(name))
-        .filter(Field::is_set)
-        .collect()
+    let names = SOURCES.into_iter().filter(|name| !volume.value[name].is_null());
+    names.map(|name| volume.at(name)).collect()
 }
 
 /// Checks all volumes of a pod. Returns the names of the valid ones: as in upstream, only these can be mounted.
@@ -57,8 +27,10 @@ pub(super) fn check_all<'a>(volumes: &Field<'a>, errs: &mut ErrorList) -> BTreeS
     let mut seen = BTreeSet::new();
     for volume in volumes.items() {
         let before = errs.len();
-        check_source(&volume, errs);
+        check_single_source(&volume, errs);
+        rules::check("Volume", &volume, errs);
         let name = volume.at("name");
+        check_iscsi_name(&name, &volume.at("iscsi"), errs);
         errs.check_required_name(&name, NameRule::Label);
         if seen.contains(name.as_str()) {
             errs.duplicate(&name);
@@ -70,70 +42,68 @@ pub(super) fn check_all<'a>(volumes: &Field<'a>, errs: &mut ErrorList) -> BTreeS
     seen
 }
 
-/// Checks that a volume has at most one source, and that it is complete.
-pub(super) fn check_source(volume: &Field<'_>, errs: &mut ErrorList) {
-    let sources = sources(volume);
-    let Some((source, others)) = sources.split_first() else {
-        return;
-    };
-    let kind = source.path.rsplit('.').next().unwrap_or_default();
-    let required = SOURCES.iter().find(|(name, _)| *name == kind);
-    for field in required.into_iter().flat_map(|(_, required)| *required) {
-        errs.check_required(&source.at(field));
-    }
-    check_files(kind, source, errs);
-    match kind {
-        "hostPath" => rules::check("HostPathVolumeSource", source, errs),
-        "nfs" => check_absolute(&source.at("path"), errs),
-        "gitRepo" => check_descending(&source.at("directory"), errs),
-        _ => {}
-    }
-    for projection in source.at("sources").items() {
-        check_projection(&projection, errs);
-    }
-    reject_extra_sources(others, errs);
-}
-
-/// Checks the items of a source that projects files.
-fn check_files(kind: &str, source: &Field<'_>, errs: &mut ErrorList) {
-    let rule_set = match kind {
-        "downwardAPI" => "DownwardAPIVolumeSource",
-        _ => "ConfigMapVolumeSource",
-    };
-    rules::check(rule_set, source, errs);
-}
-
-fn reject_extra_sources(others: &[Field<'_>], errs: &mut ErrorList) {
-    for source in others {
+/// Checks that a volume has at most one source.
+pub(super) fn check_single_source(volume: &Field<'_>, errs: &mut ErrorList) {
+    for source in sources(volume).iter().skip(1) {
         errs.forbidden(source, "may not specify more than 1 volume type");
     }
 }
 
-fn check_projection(projection: &Field<'_>, errs: &mut ErrorList) {
-    let kinds = [
-        "secret",
-        "configMap",
-        "downwardAPI",
-        "serviceAccountToken",
-        "clusterTrustBundle",
-        "podCertificate",
-    ];
-    let sources = kinds.into_iter().map(|kind| (kind, projection.at(kind)));
-    let (kinds, sources): (Vec<_>, Vec<_>) = sources.filter(|(_, one)| one.is_set()).unzip();
-    let (Some(&kind), Some((source, others))) = (kinds.first(), sources.split_first()) else {
-        return;
-    };
-    match kind {
-        "secret" | "configMap" => errs.check_required(&source.at("name")),
-        "serviceAccountToken" => {
-            rules::check("ServiceAccountTokenProjection", source, errs);
-        }
-        "clusterTrustBundle" => check_relative(&source.at("path"), errs),
-        "podCertificate" => rules::check("PodCertificateProjection", source, errs),
-        _ => {}
+/// Checks the length of the interface name that the kubelet derives for an iSCSI initiator.
+pub(super) fn check_iscsi_name(name: &Field<'_>, source: &Field<'_>, errs: &mut ErrorList) {
+    if !source.value["initiatorName"].is_null() && name.len() + 1 + source.at("targetPortal").len() > 64 {
+        let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
+        errs.invalid_str(name, detail);
     }
-    check_files(kind, source, errs);
-    reject_extra_sources(others, errs);
+}
+
+/// Checks what depends on the name or the service account of a pod, which a template lacks.
+pub(super) fn check_for_pod(pod: &Field<'_>, errs: &mut ErrorList) {
+    let (volumes, mut claims) = (pod.at("spec.volumes"), HashSet::new());
+    for name in volumes.items().filter(|volume| volume.value["ephemeral"].is_object()).map(|volume| volume.at("name")) {
+        let claim = format!("{}-{}", pod.at("metadata.name").as_str(), name.as_str());
+        for detail in names::subdomain(&claim) {
+            errs.invalid_str(&name, format!("PVC name {claim:?}: {detail}"));
+        }
+        claims.insert(claim);
+    }
+    for claim in volumes.items().filter(|_| !claims.is_empty()).map(|volume| volume.at("persistentVolumeClaim.claimName")) {
+        if claims.contains(claim.as_str()) {
+            errs.invalid(&claim, "must not reference a PVC that gets created for an ephemeral volume");
+        }
+    }
+    if pod.at("spec.serviceAccountName").is_empty() {
+        let projections = volumes.items().flat_map(|volume| volume.at("projected.sources").items());
+        for token in projections.map(|source| source.at("serviceAccountToken")).filter(Field::is_set) {
+            errs.forbidden(&token, "must not be specified when serviceAccountName is not set");
+        }
+    }
+}
+
+/// Checks that each source of a projected volume has one type, and that no two write the same file.
+pub(super) fn check_projected_paths(volume: &Field<'_>, errs: &mut ErrorList) {
+    let mut seen = HashSet::new();
+    for source in volume.at("sources").items() {
+        if source.len() > 1 {
+            errs.forbidden(&source, "may not specify more than 1 volume type per source");
+        }
+        let items = ["secret", "configMap", "downwardAPI"].into_iter().flat_map(|kind| source.value[kind]["items"].items());
+        let paths = items.chain([&source.value["clusterTrustBundle"]]).map(|item| &item["path"]);
+        let certificate = ["credentialBundlePath", "keyPath", "certificateChainPath"].map(|name| &source.value["podCertificate"][name]);
+        for path in paths.chain(certificate).filter(|path| !path.text().is_empty() && !seen.insert(path.text())) {
+            errs.invalid_value(volume, path.clone(), "conflicting duplicate paths");
+        }
+    }
+}
+
+/// Checks that the options of a FlexVolume are not in a namespace that the kubelet uses.
+pub(super) fn check_flex_options(options: &Field<'_>, errs: &mut ErrorList) {
+    for (key, option) in options.entries() {
+        let namespace = format!(".{}", key.split('/').next().unwrap_or_default().to_lowercase());
+        if namespace.ends_with(".kubernetes.io") || namespace.ends_with(".k8s.io") {
+            errs.invalid_value(&option, json!(key), "kubernetes.io and k8s.io namespaces are reserved");
+        }
+    }
 }
 
 /// Checks the path of a file in a volume.
@@ -173,7 +143,7 @@ pub(super) fn check_no_backsteps(path: &Field<'_>, errs: &mut ErrorList) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json::{Value, json};
+    use crate::json::Value;
 
     fn validate(volumes: &Value) -> Vec<String> {
         let mut errs = ErrorList::default();

@@ -1,9 +1,12 @@
 //! Checks for Deployments, ReplicaSets, StatefulSets, DaemonSets and autoscalers.
 
+use std::collections::BTreeSet;
+
 use super::error_list::{ErrorList, int_or_percent};
-use super::field::{Field, semantic_eq};
-use super::{labels, rules};
-use crate::json::json;
+use super::field::Field;
+use super::{labels, pod, rules};
+use crate::json::{Value, json};
+use crate::scheme::api_resource::NameRule;
 
 /// Checks that a workload's selector matches its template's labels. A missing selector matches nothing, and an empty
 /// one everything.
@@ -81,31 +84,38 @@ pub(super) fn check_rolling_stateful_set(unavailable: &Field<'_>, errs: &mut Err
     errs.check_max_100_percent(unavailable);
 }
 
-/// The mutable fields of a StatefulSet spec.
-const MUTABLE_FIELDS: [&str; 7] = [
-    "replicas",
-    "ordinals",
-    "template",
-    "updateStrategy",
-    "revisionHistoryLimit",
-    "persistentVolumeClaimRetentionPolicy",
-    "minReadySeconds",
-];
+/// Checks the template of a StatefulSet as its controller completes it: with a volume for each claim template, and with
+/// a hostname of its own.
+pub(super) fn check_stateful_set_template(spec: &Field<'_>, errs: &mut ErrorList) {
+    let template = spec.at("template");
+    let mut completed = template.value.clone();
+    if let Some(Value::Object(pod_spec)) = completed.get_mut("spec") {
+        let claims: BTreeSet<&str> = spec.at("volumeClaimTemplates").items().map(|claim| claim.at("metadata.name").as_str()).collect();
+        let own = template.value["spec"]["volumes"].items().iter().filter(|volume| !claims.contains(volume["name"].text()));
+        let claimed = claims.iter().map(|name| json!({ "name": name, "persistentVolumeClaim": { "claimName": name } }));
+        pod_spec.insert("volumes", Value::Array(own.cloned().chain(claimed).collect()));
+        pod_spec.retain(|name, _| name != "hostname" && name != "subdomain");
+    }
+    pod::check_template(&Field::root(&completed).with_path(template.path), errs);
+}
 
-/// Checks that only mutable fields of a StatefulSet have changed.
-pub(super) fn check_stateful_set(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
-    let rest = |set: &Field<'_>| {
-        let mut value = set.at("spec").value.clone();
-        if let Some(fields) = value.as_object_mut() {
-            fields.retain(|name, _| !MUTABLE_FIELDS.contains(&name.as_str()));
-        }
-        value
-    };
-    if old.is_some_and(|old| !semantic_eq(&rest(new), &rest(old))) {
-        let detail = "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
-                      'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and \
-                      'minReadySeconds' are forbidden";
-        errs.forbidden(&new.at("spec"), detail);
+/// Checks a reference from an autoscaler to another object.
+pub(super) fn check_reference(reference: &Field<'_>, may_be_core: bool, errs: &mut ErrorList) {
+    errs.check_required_name(&reference.at("kind"), NameRule::Path);
+    errs.check_required_name(&reference.at("name"), NameRule::Path);
+    let version = reference.at("apiVersion");
+    let (group, rest) = version.as_str().split_once('/').unwrap_or_default();
+    if rest.contains('/') {
+        errs.invalid_str(&version, format!("unexpected GroupVersion string: {}", version.as_str()));
+    } else if group.is_empty() && !may_be_core {
+        errs.invalid_str(&version, "apiVersion must specify API group");
+    }
+}
+
+/// Checks that an autoscaler without pods has a metric by which it can scale up again.
+pub(super) fn check_scale_to_zero(metrics: &Field<'_>, errs: &mut ErrorList) {
+    if !metrics.items().any(|metric| matches!(metric.at("type").as_str(), "External" | "Object")) {
+        errs.forbidden(metrics, "must specify at least one Object or External metric to support scaling to zero replicas");
     }
 }
 
@@ -135,27 +145,16 @@ pub(super) fn check_metric(metric: &Field<'_>, errs: &mut ErrorList) {
     if metric_type.is_empty() {
         errs.required(&metric_type, "must specify a metric source type");
     }
-    let Some((_, source_field)) = kinds.iter().find(|(kind, _)| *kind == metric_type.as_str())
-    else {
-        return errs.unsupported(&metric_type, &kinds.map(|(kind, _)| kind));
-    };
-    let source = metric.at(source_field);
-    if !source.is_set() {
-        let detail = "must populate information for the given metric source";
-        errs.required(&source, detail);
+    let source_field = kinds.iter().find(|(kind, _)| *kind == metric_type.as_str()).map(|(_, field)| *field);
+    if source_field.is_none() {
+        errs.unsupported(&metric_type, &kinds.map(|(kind, _)| kind));
     }
     for (_, field) in kinds {
-        if field != *source_field && metric.at(field).is_set() {
-            let detail = "must populate the given metric source only";
-            errs.forbidden(&metric.at(field), detail);
+        match (metric.at(field), Some(field) == source_field) {
+            (source, true) if !source.is_set() => errs.required(&source, "must populate information for the given metric source"),
+            (source, false) if source.is_set() && source_field.is_some() => errs.forbidden(&source, "must populate the given metric source only"),
+            _ => {}
         }
-    }
-    let rule_set = match *source_field {
-        "resource" | "containerResource" => "ResourceMetricSource",
-        _ => "PodsMetricSource",
-    };
-    if source.is_set() {
-        rules::check(rule_set, &source, errs);
     }
 }
 
@@ -181,8 +180,8 @@ pub(super) fn check_replica_status(new: &Field<'_>, old: Option<&Field<'_>>, err
     check_at_most("availableReplicas", "readyReplicas", "readyReplicas");
     let collisions = count("collisionCount");
     let before = old.and_then(|old| old.at("status.collisionCount").as_i64());
-    if collisions < before.unwrap_or_default() {
-        let value = status.at("collisionCount");
+    let value = status.at("collisionCount");
+    if before.is_some() && value.as_i64() < before {
         errs.invalid_value(&value, json!(collisions), "cannot be decremented");
     }
 }

@@ -5,6 +5,7 @@
 
 mod admission;
 mod authorization;
+mod mutation;
 mod random_writes;
 mod restrictions;
 mod third_party_crds;

@@ -83,9 +83,10 @@ fn field_selector(requested: &Value) -> Option<String> {
 /// Validates an access review. A namespaced review must be about its own namespace.
 pub(crate) fn validate_access_review(
     request: &Request,
-    spec: &Value,
+    review: &Value,
     user: &UserInfo,
 ) -> Result<(), Status> {
+    let spec = &review["spec"];
     let (resource_attributes, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
     let namespace = &request.target.namespace;
     let mut errors = Vec::new();
@@ -123,6 +124,14 @@ pub(crate) fn validate_access_review(
             "disallowed on this kind of request",
         );
     }
+    let is_ignored = |name: &str, value: &Value| {
+        let is_empty = value.is_null() || *value == "" || value.as_i64() == Some(0) || *value == json!({}) || *value == json!([]);
+        is_empty || name == "managedFields" || (name == "namespace" && !namespace.is_empty())
+    };
+    if review["metadata"].as_object().is_some_and(|metadata| !metadata.iter().all(|(name, value)| is_ignored(name, value))) {
+        reject("metadata", &review["metadata"], "must be empty");
+    }
+    errors.extend(holdfast_machinery::validation::validate_review_attributes(review));
     if errors.is_empty() {
         return Ok(());
     }

@@ -47,7 +47,8 @@ fn set_requester(csr: &mut Value, user: &UserInfo) {
     spec.extend(user_info);
 }
 
-/// Restores what an update may not change: the spec, the certificate (for an approver) and the approval (for a signer).
+/// Restores the spec, the certificate (for an approver) and the details of the approval (for a signer). Validation rejects
+/// other changes that a subresource may not make.
 fn restrict_update(old: &Value, new: &mut Value, subresource: &str, now: i64) {
     new["spec"] = old["spec"].clone();
     if subresource.is_empty() {
@@ -62,20 +63,11 @@ fn restrict_update(old: &Value, new: &mut Value, subresource: &str, now: i64) {
     let (before, mut after) = (conditions(old), conditions(new));
     let is_decision =
         |condition: &Value| condition["type"] == "Approved" || condition["type"] == "Denied";
-    let is_decided = before.iter().any(is_decision);
-    // An approval or denial is final, and only the `approval` subresource sets it.
-    if subresource == "status" || is_decided {
-        after.retain(|condition| !is_decision(condition));
-        after.splice(
-            ..0,
-            before
-                .iter()
-                .filter(|condition| is_decision(condition))
-                .cloned(),
-        );
-    }
     for condition in &mut after {
         let previous = before.iter().find(|item| item["type"] == condition["type"]);
+        if let Some(previous) = previous.filter(|previous| subresource == "status" && is_decision(previous)) {
+            condition.clone_from(previous);
+        }
         for time in ["lastUpdateTime", "lastTransitionTime"] {
             if condition[time].is_null() {
                 condition[time] = previous.map_or_else(
@@ -85,12 +77,7 @@ fn restrict_update(old: &Value, new: &mut Value, subresource: &str, now: i64) {
             }
         }
     }
-    let issued = &old["status"]["certificate"];
-    let certificate = if subresource == "status" && issued.is_null() {
-        &new["status"]["certificate"]
-    } else {
-        issued
-    };
+    let certificate = &(if subresource == "status" { &*new } else { old })["status"]["certificate"];
     let mut status = json!({});
     if !certificate.is_null() {
         status["certificate"] = certificate.clone();

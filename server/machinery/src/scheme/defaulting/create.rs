@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use super::disabled;
 use super::table::Table;
 use super::{
     Defaulter, ensure_object, model_ref, object_at, object_at_mut, objects_at, objects_mut, str_at,
@@ -27,12 +28,13 @@ const MAX_LABEL_VALUE_LEN: usize = 63;
 /// Sets the initial status of a new object and the fields that are derived only once. Call this after
 /// [`super::set_defaults`] and admission, and before validation.
 pub fn prepare_for_create(resource: &ApiResource, object: &mut Value) {
+    disabled::drop_fields(resource, object, &Value::Null);
     let Value::Object(fields) = object else {
         return;
     };
     match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Namespace") => namespace(fields),
-        ("", "PersistentVolumeClaim") => claim(fields),
+        ("", "PersistentVolumeClaim") => claim(fields, None),
         ("", "Pod") => pod(fields),
         ("", "ServiceAccount") => service_account(fields),
         ("resource.k8s.io", "DeviceTaintRule" | "ResourceSlice") => device_taints(fields),
@@ -111,11 +113,14 @@ fn api_service_status(service: &Object, status: &mut Value) {
 
 /// Derives fields of an updated object from the old object. Call this after [`super::set_defaults`].
 pub fn prepare_for_update(resource: &ApiResource, new: &mut Value, old: &Value) {
+    disabled::drop_fields(resource, new, old);
     let (Value::Object(new), Value::Object(old)) = (new, old) else {
         return;
     };
     match (resource.group.as_str(), resource.kind.as_str()) {
+        ("", "PersistentVolumeClaim") => claim(new, object_at(old, "spec")),
         ("", "Pod") => keep_pod_resources(new, old),
+        ("", "ServiceAccount") => service_account(new),
         ("", "Service") => sync_cluster_ips(new, old),
         ("apps", "DaemonSet") => {
             let template =
@@ -221,13 +226,24 @@ fn device_taints(object: &mut Object) {
     }
 }
 
-/// Keeps `dataSource` and `dataSourceRef` of a PVC in sync. The former cannot refer to other namespaces.
-fn claim(claim: &mut Object) {
+/// Keeps `dataSource` and `dataSourceRef` of a PVC in sync.
+fn claim(claim: &mut Object, stored_spec: Option<&Object>) {
     let Some(spec) = object_at_mut(claim, "spec") else {
         return;
     };
     let (old, new) = ("dataSource", "dataSourceRef");
+    let is_stored = |name: &str| stored_spec.is_some_and(|spec| spec.contains_key(name));
+    // References to other namespaces are a disabled feature.
+    if !is_stored(new) && object_at(spec, new).is_some_and(|source| !str_at(source, "namespace").is_empty()) {
+        spec.remove(new);
+    }
+    let is_supported = |source: &Object| {
+        matches!((str_at(source, "apiGroup"), str_at(source, "kind")), ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+    };
     match (object_at(spec, old).cloned(), object_at(spec, new).cloned()) {
+        (Some(source), None) if !is_supported(&source) && !is_stored(old) && !is_stored(new) => {
+            spec.remove(old);
+        }
         (Some(source), None) => {
             spec.insert(new, Value::Object(source));
         }

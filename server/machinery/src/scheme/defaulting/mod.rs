@@ -12,6 +12,7 @@
 //! timestamps are canonicalized.
 
 mod create;
+mod disabled;
 mod image;
 mod rules;
 mod table;

@@ -3,6 +3,8 @@
 pub(crate) mod binding;
 pub(crate) mod eviction;
 
+use std::collections::HashMap;
+
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::defaulting;
@@ -31,6 +33,9 @@ impl Strategy for PodStrategy {
         if new["status"]["qosClass"].is_null() && old["status"]["qosClass"].is_string() {
             new["status"]["qosClass"] = old["status"]["qosClass"].clone();
         }
+        if subresource == "status" {
+            preserve_status(&old["status"], &mut new["status"]);
+        }
         // Clients may omit the fields that admission or the scheduler has set.
         if subresource.is_empty() && new["spec"].is_object() {
             for name in [
@@ -52,6 +57,24 @@ impl Strategy for PodStrategy {
             .as_i64()
             .unwrap_or(0)
             > 0
+    }
+}
+
+/// Keeps the fields of a status that a kubelet of an older release would omit.
+fn preserve_status(old: &Value, new: &mut Value) {
+    let keep = |old: &Value, new: &mut Value, name: &str| {
+        if new[name].is_null() && !old[name].is_null() {
+            new[name] = old[name].clone();
+        }
+    };
+    for name in ["extendedResourceClaimStatus", "observedGeneration", "resourceClaimStatuses"] {
+        keep(old, new, name);
+    }
+    let before: HashMap<&str, &Value> = old["conditions"].items().iter().map(|condition| (condition["type"].text(), condition)).collect();
+    for condition in new.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten() {
+        if let Some(before) = before.get(condition["type"].text()) {
+            keep(before, condition, "observedGeneration");
+        }
     }
 }
 

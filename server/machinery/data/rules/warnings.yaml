@@ -1,7 +1,4 @@
-# Warnings about objects that are accepted. The rules have the format of rules.yaml, with one more key:
-#
-#   warns   the warning, in which `$` is replaced by the field path. With `least` or `most`, it applies only to numbers
-#           that are out of bounds
+# Warnings about objects that are accepted.
 
 # Pods and pod templates.
 Pod warnings:
