@@ -2,12 +2,9 @@
 //!
 //! This runs on its own thread ([`Shared::run_preallocator`]). Without that thread, as in the simulation, the worker
 //! does it between batches.
-//!
-//! Zero-filling a segment at full speed would delay every sync of the WAL for as long as it takes, so the thread pauses
-//! between steps while it is well ahead of the worker.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
@@ -17,16 +14,12 @@ use super::state::Shared;
 
 /// The delay before preallocation is retried on a full disk.
 const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The pause between two steps of zero-filling.
-const FILL_PAUSE: Duration = Duration::from_millis(25);
 
 #[derive(Default)]
 pub(super) struct Preallocator {
     work: Mutex<Work>,
     changed: Condvar,
     stop: AtomicBool,
-    /// How much of the active segment is written, in percent.
-    used_percent: AtomicU64,
 }
 
 #[derive(Default)]
@@ -67,25 +60,6 @@ impl Preallocator {
             work.wanted = Some((sequence, size));
             self.changed.notify_all();
         }
-    }
-
-    /// Records that `used` bytes of the active segment are written.
-    pub(super) fn set_used(&self, used: u64, size: u64) {
-        let percent = used * 100 / size.max(1);
-        self.used_percent.store(percent, Ordering::Relaxed);
-    }
-
-    /// Pauses before a step of zero-filling, unless the segment is needed soon. Fails once stopped.
-    fn pace(&self, filled: u64, size: u64) -> io::Result<()> {
-        let mut work = self.work.lock();
-        let is_ahead = is_ahead(filled, size, self.used_percent.load(Ordering::Relaxed));
-        if is_ahead && work.has_thread && !self.is_stopped() {
-            self.changed.wait_for(&mut work, FILL_PAUSE);
-        }
-        if self.is_stopped() {
-            return Err(io::ErrorKind::Interrupted.into());
-        }
-        Ok(())
     }
 
     /// Returns whether the segment after the active one is ready.
@@ -149,9 +123,6 @@ impl Shared {
 
     fn try_take_segment(&self, sequence: u32, size: u64) -> io::Result<EmptySegment> {
         let mut work = self.preallocator.work.lock();
-        // A large entry may need the segment early. Filling must not pause any more.
-        self.preallocator.set_used(size, size);
-        self.preallocator.changed.notify_all();
         while work.creating == Some(sequence) {
             self.preallocator.changed.wait(&mut work);
         }
@@ -162,7 +133,7 @@ impl Shared {
             return Ok(empty);
         }
         drop(work);
-        segment::prepare(&*self.fs, sequence, size, |_| Ok(()))
+        segment::prepare(&*self.fs, sequence, size, &AtomicBool::new(false))
     }
 
     /// Does the pending work, unless the background thread is running.
@@ -205,8 +176,7 @@ impl Shared {
         if let Some((sequence, size)) = work.wanted.take() {
             work.creating = Some(sequence);
             drop(work);
-            let pace = |filled| self.preallocator.pace(filled, size);
-            let created = segment::prepare(&*self.fs, sequence, size, pace);
+            let created = segment::prepare(&*self.fs, sequence, size, &self.preallocator.stop);
             let mut work = self.preallocator.work.lock();
             work.creating = None;
             // A failure surfaces when the segment is needed: the worker then creates it itself, or fails.
@@ -230,29 +200,10 @@ impl Shared {
     }
 }
 
-/// Returns whether zero-filling is ahead of its schedule, which is to finish when the active segment is half full.
-fn is_ahead(filled: u64, size: u64, used_percent: u64) -> bool {
-    filled * 100 > size * used_percent * 2
-}
-
 /// Returns whether an error means that the disk or the user's quota is full.
 fn is_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_ahead;
-
-    #[test]
-    fn zero_filling_pauses_only_while_it_is_ahead_of_the_worker() {
-        assert!(!is_ahead(0, 64, 0));
-        assert!(is_ahead(1, 64, 0));
-        assert!(is_ahead(33, 64, 25));
-        assert!(!is_ahead(32, 64, 25));
-        assert!(!is_ahead(63, 64, 50));
-    }
 }

@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use super::WalOptions;
 use super::error::{TornTail, WalError};
@@ -108,7 +109,7 @@ fn remove_unfinished(fs: &dyn WalFs) -> Result<(), WalError> {
 
 fn fresh(fs: &dyn WalFs, options: &WalOptions) -> Result<RecoveredState, WalError> {
     let size = options.segment_size(1);
-    let empty = segment::prepare(fs, 1, size, |_| Ok(()));
+    let empty = segment::prepare(fs, 1, size, &AtomicBool::new(false));
     let empty = empty.map_err(|source| failed(fs, "create", 1, source))?;
     Ok(RecoveredState {
         index: Index::default(),

@@ -6,6 +6,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::frame::{Frame, HEADER_BYTES, MAX_INDEX};
 use crate::fs::{Blocks, WalFile, WalFs};
@@ -16,7 +17,7 @@ pub(super) const FORMAT: u32 = 1;
 const SUFFIX: &str = ".wal";
 const UNFINISHED: &str = ".wal.new";
 /// Zeros are written and synced in steps, so that a concurrent WAL sync waits for at most one step.
-const STEP: usize = 256 << 10;
+const STEP: usize = 1 << 20;
 
 /// The file name of a segment.
 pub(super) fn name(sequence: u32) -> String {
@@ -171,13 +172,12 @@ pub(super) struct EmptySegment {
     pub(super) size: u64,
 }
 
-/// Creates a segment. `before_step` is called with the number of bytes written so far, and may pause or abort the work.
-/// Leftovers are removed at the next start.
+/// Creates a segment. Aborts when `stop` is set; leftovers are removed at the next start.
 pub(super) fn prepare(
     fs: &dyn WalFs,
     sequence: u32,
     size: u64,
-    before_step: impl Fn(u64) -> io::Result<()>,
+    stop: &AtomicBool,
 ) -> io::Result<EmptySegment> {
     let name = name(sequence);
     let unfinished = format!("{sequence:010}{UNFINISHED}");
@@ -185,7 +185,7 @@ pub(super) fn prepare(
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let filled = fill(&*fs.create(&unfinished)?, size, before_step);
+    let filled = fill(&*fs.create(&unfinished)?, size, stop);
     if let Err(error) = filled {
         // Try to free the space. If that fails, the next start tries again: the first error is the one to report.
         let _ = fs.remove(&unfinished);
@@ -200,16 +200,14 @@ pub(super) fn prepare(
     })
 }
 
-fn fill(
-    file: &dyn WalFile,
-    size: u64,
-    before_step: impl Fn(u64) -> io::Result<()>,
-) -> io::Result<()> {
+fn fill(file: &dyn WalFile, size: u64, stop: &AtomicBool) -> io::Result<()> {
     file.preallocate(size)?;
     let zeros = Blocks::zeros(usize::try_from(size).unwrap_or(STEP).min(STEP));
     let mut at = 0;
     while at < size {
-        before_step(at)?;
+        if stop.load(Ordering::Relaxed) {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
         let step = usize::try_from(size - at).unwrap_or(STEP).min(STEP);
         file.write_at(at, &zeros[..step])?;
         file.sync_data()?;

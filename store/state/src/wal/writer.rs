@@ -331,8 +331,6 @@ impl BatchWriter {
 
     /// Requests preallocation of the next segment.
     fn request_next(&self) {
-        let ActiveSegment { end, size, .. } = self.segment;
-        self.shared.preallocator.set_used(end, size);
         if let Some(next) = self.segment.sequence.checked_add(1) {
             self.shared
                 .preallocator
@@ -353,8 +351,6 @@ impl BatchWriter {
         self.writer.written(len);
         self.segment.end += len as u64;
         self.shared.state.lock().end += len as u64;
-        let ActiveSegment { end, size, .. } = self.segment;
-        self.shared.preallocator.set_used(end, size);
         Ok(())
     }
 
