@@ -20,8 +20,8 @@ use crate::controllers::bootstrap::BootstrapState;
 use crate::discovery::ResourceSetCache;
 use crate::endpoints::Handler;
 use crate::endpoints::ui::UiHandler;
-use crate::flowcontrol::{FlowControl, MAX_CONCURRENT_LARGE_REQUESTS};
 use crate::flowcontrol::decode_budget::DecodeBudget;
+use crate::flowcontrol::{FlowControl, MAX_CONCURRENT_LARGE_REQUESTS};
 use crate::metrics::Metrics;
 use crate::options::{AuthOptions, Host, Options};
 use crate::registry::Registry;
@@ -55,7 +55,12 @@ impl AuthConfig {
         Ok(Self {
             tokens: TokenAuthenticators::open(&options)?,
             authorization_webhook: webhook.transpose()?,
-            pod_security: options.admission_config.as_deref().map(load_configuration).transpose()?.unwrap_or_default(),
+            pod_security: options
+                .admission_config
+                .as_deref()
+                .map(load_configuration)
+                .transpose()?
+                .unwrap_or_default(),
             audit: options
                 .audit
                 .as_ref()

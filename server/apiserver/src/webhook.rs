@@ -203,7 +203,13 @@ impl Webhook {
         resolver: &dyn ServiceResolver,
         timeout: Duration,
     ) -> Result<Value, String> {
-        self.send(resolver, (timeout, MAX_RESPONSE_BYTES), &self.path, Bytes::new()).await
+        self.send(
+            resolver,
+            (timeout, MAX_RESPONSE_BYTES),
+            &self.path,
+            Bytes::new(),
+        )
+        .await
     }
 
     /// Like [`Webhook::call`], but takes a seat first. Any client can trigger these calls, so their concurrency is
@@ -233,7 +239,8 @@ impl Webhook {
         timeout: Duration,
         request: &impl Serialize,
     ) -> Result<Value, String> {
-        self.call_with_limit(resolver, timeout, request, MAX_RESPONSE_BYTES).await
+        self.call_with_limit(resolver, timeout, request, MAX_RESPONSE_BYTES)
+            .await
     }
 
     /// Like [`Webhook::call`], with another limit on the size of the response.
@@ -247,7 +254,8 @@ impl Webhook {
         let body = serde_json::to_vec(request).map_err(|error| error.to_string())?;
         let separator = if self.path.contains('?') { '&' } else { '?' };
         let path = format!("{}{separator}timeout={}s", self.path, timeout.as_secs());
-        self.send(resolver, (timeout, max_response_bytes), &path, body.into()).await
+        self.send(resolver, (timeout, max_response_bytes), &path, body.into())
+            .await
     }
 
     /// Sends a POST, or a GET if the body is empty.

@@ -51,7 +51,9 @@ pub fn validate_update(
             subresource,
         ));
     } else if resource.group == admission::GROUP
-        && ["spec", "webhooks"].iter().any(|field| new[field] != old[field])
+        && ["spec", "webhooks"]
+            .iter()
+            .any(|field| new[field] != old[field])
     {
         errors.extend(admission::compile_errors(&resource.kind, new, true));
     }

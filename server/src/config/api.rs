@@ -132,10 +132,7 @@ fn disabled(values: &Values) -> Result<Vec<AdmissionPlugin>, ConfigError> {
     let names = AdmissionPlugin::ALL.map(|plugin| format!("{plugin:?}"));
     let expected = format!("a supported plugin: {}", names.join(", "));
     let enabled = values.list("enable-admission-plugins");
-    if let Some(name) = enabled
-        .iter()
-        .find(|name| !names.contains(name))
-    {
+    if let Some(name) = enabled.iter().find(|name| !names.contains(name)) {
         return Err(invalid_value(
             values,
             "enable-admission-plugins",

@@ -26,7 +26,9 @@ impl JsonServer {
     pub(crate) fn start(
         handler: impl Fn(&str, &str, &Value) -> Value + Send + Sync + 'static,
     ) -> Self {
-        Self::start_raw(move |url, path, body| http::Response::new(handler(url, path, body).to_string()))
+        Self::start_raw(move |url, path, body| {
+            http::Response::new(handler(url, path, body).to_string())
+        })
     }
 
     /// Like [`Self::start`], with control over the whole response. Each call has its own thread, so it may block.

@@ -52,6 +52,68 @@ fn first_supported_media_type_wins() {
 }
 
 #[test]
+fn json_is_indented_on_request_and_for_curl() {
+    let api = Api::shared();
+    let expected = api.send(&get(EXISTING)).json();
+    for (query, agent, is_indented) in [
+        ("", "kubectl", false),
+        ("?pretty=true", "kubectl", true),
+        ("", "curl/8", true),
+        ("?pretty=false", "curl/8", false),
+    ] {
+        let response = api.send(&get(format!("{EXISTING}{query}")).header("User-Agent", agent));
+        assert_eq!(
+            (response.text().starts_with("{\n  \""), response.json()),
+            (is_indented, expected.clone())
+        );
+    }
+}
+
+#[test]
+fn objects_and_long_lists_are_sent_as_yaml() {
+    let api = Api::start();
+    for name in ["a", "b", "c"] {
+        let data = json!({ "long": "x ".repeat(40_000), "bool": "yes", "number": "010", "lines": " a\nb\n", "null": "~" });
+        api.send(&post(
+            CONFIG_MAPS,
+            &json!({ "metadata": { "name": name }, "data": data }),
+        ))
+        .ok(201);
+    }
+    for (path, pointer) in [
+        (format!("{CONFIG_MAPS}/a"), ""),
+        (CONFIG_MAPS.to_owned(), "/items"),
+    ] {
+        let response = api.send(&get(&path).accept(YAML));
+        assert_eq!(response.header("content-type"), Some(YAML));
+        let parsed: serde_json::Value = serde_saphyr::from_str(&response.text()).unwrap();
+        assert_eq!(
+            parsed.pointer(pointer),
+            api.send(&get(path)).json().pointer(pointer)
+        );
+    }
+    assert_eq!(
+        api.send(&get(format!("{CONFIG_MAPS}?watch=true")).accept(YAML))
+            .status,
+        406
+    );
+}
+
+#[test]
+fn a_review_has_no_table() {
+    let request = post(
+        "/apis/authentication.k8s.io/v1/selfsubjectreviews",
+        &json!({}),
+    );
+    assert_eq!(
+        Api::shared()
+            .send(&request.accept("application/json;as=Table;v=v1;g=meta.k8s.io"))
+            .status,
+        406
+    );
+}
+
+#[test]
 fn an_unsupported_media_type_is_not_acceptable() {
     let api = Api::shared();
     for accept in [
@@ -65,7 +127,7 @@ fn an_unsupported_media_type_is_not_acceptable() {
             response.assert_error_contains(
                 406,
                 "NotAcceptable",
-                "only the following media types are accepted: application/json, application/vnd.kubernetes.protobuf",
+                "only the following media types are accepted: application/json, application/yaml, application/vnd.kubernetes.protobuf",
             );
         }
     }

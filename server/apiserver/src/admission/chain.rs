@@ -24,16 +24,34 @@ type Validator = fn(&mut Chain<'_>, &Attributes<'_>, &Value) -> Result<(), Statu
 
 /// The built-in mutating plugins, in upstream's order. Policies and webhooks follow.
 const MUTATORS: [(Plugin, Mutator); 11] = [
-    (Plugin::NamespaceLifecycle, plugin::namespacelifecycle::admit),
+    (
+        Plugin::NamespaceLifecycle,
+        plugin::namespacelifecycle::admit,
+    ),
     (Plugin::LimitRanger, plugin::limitranger::admit),
     (Plugin::ServiceAccount, plugin::serviceaccount::admit),
-    (Plugin::TaintNodesByCondition, plugin::taintnodesbycondition::admit),
+    (
+        Plugin::TaintNodesByCondition,
+        plugin::taintnodesbycondition::admit,
+    ),
     (Plugin::Priority, plugin::priority::admit),
-    (Plugin::DefaultTolerationSeconds, plugin::defaulttolerationseconds::admit),
-    (Plugin::DefaultStorageClass, plugin::defaultstorageclass::admit),
-    (Plugin::StorageObjectInUseProtection, plugin::storageobjectinuseprotection::admit),
+    (
+        Plugin::DefaultTolerationSeconds,
+        plugin::defaulttolerationseconds::admit,
+    ),
+    (
+        Plugin::DefaultStorageClass,
+        plugin::defaultstorageclass::admit,
+    ),
+    (
+        Plugin::StorageObjectInUseProtection,
+        plugin::storageobjectinuseprotection::admit,
+    ),
     (Plugin::RuntimeClass, plugin::runtimeclass::admit),
-    (Plugin::DefaultIngressClass, plugin::defaultingressclass::admit),
+    (
+        Plugin::DefaultIngressClass,
+        plugin::defaultingressclass::admit,
+    ),
     (Plugin::PodTopologyLabels, plugin::podtopologylabels::admit),
 ];
 
@@ -43,10 +61,19 @@ const VALIDATORS: [(Plugin, Validator); 8] = [
     (Plugin::ServiceAccount, plugin::serviceaccount::validate),
     (Plugin::PodSecurity, plugin::podsecurity::validate),
     (Plugin::Priority, plugin::priority::validate),
-    (Plugin::PersistentVolumeClaimResize, plugin::persistentvolumeclaimresize::validate),
+    (
+        Plugin::PersistentVolumeClaimResize,
+        plugin::persistentvolumeclaimresize::validate,
+    ),
     (Plugin::RuntimeClass, plugin::runtimeclass::validate),
-    (Plugin::NodeDeclaredFeatureValidator, plugin::nodedeclaredfeaturevalidator::validate),
-    (Plugin::PodResizeValidator, plugin::podresizevalidator::validate),
+    (
+        Plugin::NodeDeclaredFeatureValidator,
+        plugin::nodedeclaredfeaturevalidator::validate,
+    ),
+    (
+        Plugin::PodResizeValidator,
+        plugin::podresizevalidator::validate,
+    ),
 ];
 
 /// The admission of one write, over all its attempts.
@@ -80,7 +107,12 @@ pub(crate) struct Chain<'a> {
 
 impl Admission {
     /// Returns the chain for a write. Only the built-in plugins apply, unless `has_hooks`.
-    pub(crate) fn chain<'a>(&'a self, request: &'a Request, is_dry_run: bool, has_hooks: bool) -> Chain<'a> {
+    pub(crate) fn chain<'a>(
+        &'a self,
+        request: &'a Request,
+        is_dry_run: bool,
+        has_hooks: bool,
+    ) -> Chain<'a> {
         Chain {
             admission: self,
             request,
@@ -101,7 +133,13 @@ impl Admission {
 
     /// Runs the whole chain for the body of a request that creates no object, such as an Eviction. The member must have
     /// caught up with the leader.
-    pub(crate) async fn admit_subresource(&self, request: &Request, kind: &ApiResource, body: Value, is_dry_run: bool) -> Result<Value, Status> {
+    pub(crate) async fn admit_subresource(
+        &self,
+        request: &Request,
+        kind: &ApiResource,
+        body: Value,
+        is_dry_run: bool,
+    ) -> Result<Value, Status> {
         let mut chain = self.chain(request, is_dry_run, true);
         chain.begin_attempt(true)?;
         chain.admit_body(kind, body).await
@@ -109,7 +147,11 @@ impl Admission {
 }
 
 /// Describes a request for the object itself, or for a subresource with the same kind.
-pub(super) fn attributes<'a>(request: &'a Request, operation: Operation, old: Option<&'a Object>) -> Attributes<'a> {
+pub(super) fn attributes<'a>(
+    request: &'a Request,
+    operation: Operation,
+    old: Option<&'a Object>,
+) -> Attributes<'a> {
     Attributes {
         operation,
         resource: &request.resource,
@@ -126,7 +168,11 @@ pub(super) fn attributes<'a>(request: &'a Request, operation: Operation, old: Op
 
 impl<'a> Chain<'a> {
     /// Describes the write to the plugins.
-    pub(crate) fn attributes<'o>(&self, operation: Operation, old: Option<&'o Object>) -> Attributes<'o>
+    pub(crate) fn attributes<'o>(
+        &self,
+        operation: Operation,
+        old: Option<&'o Object>,
+    ) -> Attributes<'o>
     where
         'a: 'o,
     {
@@ -157,32 +203,53 @@ impl<'a> Chain<'a> {
     }
 
     /// Runs the mutating phase. The object is null for a delete.
-    pub(crate) async fn admit(&mut self, attrs: &Attributes<'_>, object: &mut Object) -> Result<(), Status> {
+    pub(crate) async fn admit(
+        &mut self,
+        attrs: &Attributes<'_>,
+        object: &mut Object,
+    ) -> Result<(), Status> {
         self.run_mutators(attrs, &mut object.value)?;
         match self.hooks(attrs, Configuration::may_mutate)? {
-            Some(configuration) => Box::pin(self.run_mutating_hooks(&configuration, attrs, object)).await,
+            Some(configuration) => {
+                Box::pin(self.run_mutating_hooks(&configuration, attrs, object)).await
+            }
             None => Ok(()),
         }
     }
 
     /// Runs the validating phase, except for quotas. The object is null for a delete.
-    pub(crate) async fn validate(&mut self, attrs: &Attributes<'_>, object: &Object) -> Result<(), Status> {
+    pub(crate) async fn validate(
+        &mut self,
+        attrs: &Attributes<'_>,
+        object: &Object,
+    ) -> Result<(), Status> {
         for (plugin, validate) in &VALIDATORS {
             if self.admission.is_enabled(*plugin) {
                 validate(self, attrs, &object.value)?;
             }
         }
         if attrs.updates("", "namespaces", "") && self.admission.is_enabled(Plugin::PodSecurity) {
-            Box::pin(plugin::podsecurity::check_existing_pods(self, attrs, &object.value)).await?;
+            Box::pin(plugin::podsecurity::check_existing_pods(
+                self,
+                attrs,
+                &object.value,
+            ))
+            .await?;
         }
         match self.hooks(attrs, Configuration::may_validate)? {
-            Some(configuration) => Box::pin(self.run_validating_hooks(&configuration, attrs, object)).await,
+            Some(configuration) => {
+                Box::pin(self.run_validating_hooks(&configuration, attrs, object)).await
+            }
             None => Ok(()),
         }
     }
 
     /// Runs both phases for the body of a create that has a kind of its own, such as a Binding.
-    pub(crate) async fn admit_body(&mut self, kind: &ApiResource, body: Value) -> Result<Value, Status> {
+    pub(crate) async fn admit_body(
+        &mut self,
+        kind: &ApiResource,
+        body: Value,
+    ) -> Result<Value, Status> {
         let attrs = Attributes {
             subresource_kind: Some(kind),
             ..self.attributes(Operation::Create, None)
@@ -194,7 +261,11 @@ impl<'a> Chain<'a> {
     }
 
     /// Charges a write that changes its object to the quotas of the namespace. This is the last step.
-    pub(crate) fn charge_quota(&mut self, attrs: &Attributes<'_>, object: &Value) -> Result<(), Status> {
+    pub(crate) fn charge_quota(
+        &mut self,
+        attrs: &Attributes<'_>,
+        object: &Value,
+    ) -> Result<(), Status> {
         if !self.admission.is_enabled(Plugin::ResourceQuota) {
             return Ok(());
         }
@@ -214,12 +285,18 @@ impl<'a> Chain<'a> {
 
     /// Returns the UID for a new object.
     pub(crate) fn uid(&mut self) -> &str {
-        self.uid.get_or_insert_with(|| uuid::Uuid::new_v4().to_string())
+        self.uid
+            .get_or_insert_with(|| uuid::Uuid::new_v4().to_string())
     }
 
     /// Returns `prefix` with a random suffix. It is that of the previous attempt, unless that `is_taken`.
-    pub(crate) fn generate_name(&mut self, prefix: &str, is_taken: impl Fn(&str) -> bool) -> String {
-        self.names.retain(|(base, name)| base != prefix || !is_taken(name));
+    pub(crate) fn generate_name(
+        &mut self,
+        prefix: &str,
+        is_taken: impl Fn(&str) -> bool,
+    ) -> String {
+        self.names
+            .retain(|(base, name)| base != prefix || !is_taken(name));
         if let Some((_, name)) = self.names.iter().find(|(base, _)| base == prefix) {
             return name.clone();
         }
@@ -238,7 +315,12 @@ impl<'a> Chain<'a> {
     }
 
     /// Returns a built-in object, or null if it does not exist. The write requires that it is unchanged.
-    pub(super) fn get(&mut self, resource: (&str, &str), namespace: &str, name: &str) -> Result<Value, Status> {
+    pub(super) fn get(
+        &mut self,
+        resource: (&str, &str),
+        namespace: &str,
+        name: &str,
+    ) -> Result<Value, Status> {
         let storage = &self.admission.storage;
         let (key, object) = storage.get_builtin(&storage.snapshot(), resource, namespace, name)?;
         let revision = meta::field(&object, "resourceVersion").parse().unwrap_or(0);
@@ -249,14 +331,22 @@ impl<'a> Chain<'a> {
     /// Returns a node, or null. Nodes change too often for a write to depend on their revision.
     pub(super) fn node(&self, name: &str) -> Result<Value, Status> {
         let storage = &self.admission.storage;
-        Ok(storage.get_builtin(&storage.snapshot(), ("", "nodes"), "", name)?.1)
+        Ok(storage
+            .get_builtin(&storage.snapshot(), ("", "nodes"), "", name)?
+            .1)
     }
 
     /// Returns all objects of a built-in resource in a namespace.
-    pub(super) fn list(&self, (group, plural): (&str, &str), namespace: &str) -> Result<Vec<Value>, Status> {
+    pub(super) fn list(
+        &self,
+        (group, plural): (&str, &str),
+        namespace: &str,
+    ) -> Result<Vec<Value>, Status> {
         let storage = &self.admission.storage;
         let resource = meta::builtin(group, "v1", plural);
-        storage.list_decoded(&storage.snapshot(), resource, namespace)?.collect()
+        storage
+            .list_decoded(&storage.snapshot(), resource, namespace)?
+            .collect()
     }
 
     /// Adds an annotation to the audit event, if there is an audit log.
@@ -283,15 +373,32 @@ impl<'a> Chain<'a> {
         object: &mut Object,
     ) -> Result<(), Status> {
         let (old, managed_fields) = configuration.with_managed_fields(attrs, object);
-        let attrs = &Attributes { old: &old, ..*attrs };
+        let attrs = &Attributes {
+            old: &old,
+            ..*attrs
+        };
         let value = &mut object.value;
         if let Some(managed_fields) = &managed_fields {
             meta::metadata_mut(value).insert("managedFields", managed_fields.clone());
         }
         let mut reinvocation = Reinvocation::default();
         loop {
-            plugin::mutatingadmissionpolicy::admit(self, configuration, attrs, value, &mut reinvocation).await?;
-            plugin::mutatingadmissionwebhook::admit(self, configuration, attrs, value, &mut reinvocation).await?;
+            plugin::mutatingadmissionpolicy::admit(
+                self,
+                configuration,
+                attrs,
+                value,
+                &mut reinvocation,
+            )
+            .await?;
+            plugin::mutatingadmissionwebhook::admit(
+                self,
+                configuration,
+                attrs,
+                value,
+                &mut reinvocation,
+            )
+            .await?;
             if !reinvocation.start_second_round() {
                 break;
             }
@@ -313,7 +420,10 @@ impl<'a> Chain<'a> {
         object: &Object,
     ) -> Result<(), Status> {
         let (old, managed_fields) = configuration.with_managed_fields(attrs, object);
-        let attrs = &Attributes { old: &old, ..*attrs };
+        let attrs = &Attributes {
+            old: &old,
+            ..*attrs
+        };
         let whole = managed_fields.map(|managed_fields| {
             let mut whole = object.value.clone();
             meta::metadata_mut(&mut whole).insert("managedFields", managed_fields);
@@ -330,7 +440,11 @@ impl<'a> Chain<'a> {
         attrs: &Attributes<'_>,
         may_apply: fn(&Configuration, &Attributes<'_>) -> bool,
     ) -> Result<Option<Arc<Configuration>>, Status> {
-        if !self.configuration.as_ref().is_some_and(|configuration| may_apply(configuration, attrs)) {
+        if !self
+            .configuration
+            .as_ref()
+            .is_some_and(|configuration| may_apply(configuration, attrs))
+        {
             return Ok(None);
         }
         // The transaction would not notice that one has been deleted.
@@ -352,6 +466,8 @@ impl<'a> Chain<'a> {
 impl Drop for Chain<'_> {
     /// Reports the warnings and audit annotations of the last attempt, whether it succeeded or not.
     fn drop(&mut self) {
-        self.request.recorder.record(std::mem::take(&mut self.notes));
+        self.request
+            .recorder
+            .record(std::mem::take(&mut self.notes));
     }
 }

@@ -116,8 +116,14 @@ impl Admission {
         for ((keys, known), objects) in KEY_RANGES.iter().zip(&cached.objects).zip(&mut objects) {
             for record in self.storage.range(&snapshot, &list_keys(keys))?.records {
                 let compiled = match known.get(&record.key) {
-                    Some((revision, compiled)) if *revision == record.mod_revision => compiled.clone(),
-                    _ => self.compile(&snapshot, &String::from_utf8_lossy(&record.key), record.mod_revision)?,
+                    Some((revision, compiled)) if *revision == record.mod_revision => {
+                        compiled.clone()
+                    }
+                    _ => self.compile(
+                        &snapshot,
+                        &String::from_utf8_lossy(&record.key),
+                        record.mod_revision,
+                    )?,
                 };
                 objects.insert(record.key, (record.mod_revision, compiled));
             }
@@ -133,11 +139,18 @@ impl Admission {
         Ok(configuration)
     }
 
-    fn is_current(&self, configuration: &Configuration, snapshot: &Snapshot) -> Result<bool, Status> {
+    fn is_current(
+        &self,
+        configuration: &Configuration,
+        snapshot: &Snapshot,
+    ) -> Result<bool, Status> {
         for (keys, known) in KEY_RANGES.iter().zip(&configuration.objects) {
             // Any new or changed key has a newer revision, so the revisions identify the state.
             let revisions = self.storage.range(snapshot, &list_keys(keys))?.records;
-            if !revisions.map(|record| record.mod_revision).eq(known.values().map(|(revision, _)| *revision)) {
+            if !revisions
+                .map(|record| record.mod_revision)
+                .eq(known.values().map(|(revision, _)| *revision))
+            {
                 return Ok(false);
             }
         }
@@ -156,12 +169,19 @@ impl Admission {
             (true, false) => AdmissionPlugin::MutatingAdmissionPolicy,
             (false, false) => AdmissionPlugin::ValidatingAdmissionPolicy,
         };
-        let Some(stored) = self.storage.get_at(snapshot, key)?.filter(|_| self.is_enabled(plugin)) else {
+        let Some(stored) = self
+            .storage
+            .get_at(snapshot, key)?
+            .filter(|_| self.is_enabled(plugin))
+        else {
             return Ok(Compiled::Unused);
         };
         // Skipping it would switch a policy off.
         let object = stored.decode_object(resource).map_err(|error| {
-            Status::internal_error(&format!("{key} is corrupt; delete it with etcdctl: {}", error.message))
+            Status::internal_error(&format!(
+                "{key} is corrupt; delete it with etcdctl: {}",
+                error.message
+            ))
         })?;
         let (key, object) = (key.to_owned(), &object.value);
         Ok(if plural.ends_with("configurations") {
@@ -170,13 +190,27 @@ impl Admission {
                 webhook,
                 backoff_until: Mutex::default(),
             };
-            Compiled::Webhooks(Webhook::parse_all(object, is_mutating).into_iter().map(entry).map(Arc::new).collect())
+            Compiled::Webhooks(
+                Webhook::parse_all(object, is_mutating)
+                    .into_iter()
+                    .map(entry)
+                    .map(Arc::new)
+                    .collect(),
+            )
         } else if plural.ends_with("bindings") {
             let value = Binding::parse(object);
-            Compiled::Binding(Arc::new(Stored { key, revision, value }))
+            Compiled::Binding(Arc::new(Stored {
+                key,
+                revision,
+                value,
+            }))
         } else {
             let value = Policy::compile(object, true);
-            Compiled::Policy(Arc::new(Stored { key, revision, value }))
+            Compiled::Policy(Arc::new(Stored {
+                key,
+                revision,
+                value,
+            }))
         })
     }
 
@@ -191,20 +225,37 @@ impl Admission {
         let configuration = self.configurations.cached();
         let phases = [&configuration.mutating, &configuration.validating];
         let attrs = attributes(request, operations[0], None);
-        let webhooks = phases.into_iter().flat_map(|phase| phase.webhooks_for(&attrs));
+        let webhooks = phases
+            .into_iter()
+            .flat_map(|phase| phase.webhooks_for(&attrs));
         let (mut namespace, mut indices) = (None, Vec::new());
         for (index, entry) in webhooks.enumerate() {
             let matcher = &entry.webhook.matcher;
             let matches = |&operation| {
-                let (attrs, resource_set) = (Attributes { operation, ..attrs }, self.resource_sets.current());
-                matcher.match_rules(&attrs, "", &resource_set.scheme).is_some()
+                let (attrs, resource_set) = (
+                    Attributes { operation, ..attrs },
+                    self.resource_sets.current(),
+                );
+                matcher
+                    .match_rules(&attrs, "", &resource_set.scheme)
+                    .is_some()
             };
-            if !matcher.may_match(attrs.resource, attrs.subresource) || !operations.iter().any(matches) {
+            if !matcher.may_match(attrs.resource, attrs.subresource)
+                || !operations.iter().any(matches)
+            {
                 continue;
             }
-            if let Some(selector) = matcher.namespace_selector().filter(|_| attrs.resource.namespaced) {
+            if let Some(selector) = matcher
+                .namespace_selector()
+                .filter(|_| attrs.resource.namespaced)
+            {
                 let namespace = namespace.get_or_insert_with(|| {
-                    let found = self.storage.get_builtin(&self.storage.snapshot(), ("", "namespaces"), "", attrs.namespace);
+                    let found = self.storage.get_builtin(
+                        &self.storage.snapshot(),
+                        ("", "namespaces"),
+                        "",
+                        attrs.namespace,
+                    );
                     found.unwrap_or_default().1
                 });
                 if !selector.matches(namespace) {
@@ -239,7 +290,10 @@ impl Phase {
         let mut bindings: HashMap<&str, Vec<_>> = HashMap::new();
         for (_, compiled) in objects.values() {
             if let Compiled::Binding(binding) = compiled {
-                bindings.entry(&binding.value.policy).or_default().push(binding.clone());
+                bindings
+                    .entry(&binding.value.policy)
+                    .or_default()
+                    .push(binding.clone());
             }
         }
         for (_, compiled) in objects.values() {
@@ -248,7 +302,9 @@ impl Phase {
                 Compiled::Policy(policy) => {
                     let bindings = bindings.remove(policy.value.name.as_str());
                     let policy = policy.clone();
-                    phase.policies.extend(bindings.map(|bindings| BoundPolicy { policy, bindings }));
+                    phase
+                        .policies
+                        .extend(bindings.map(|bindings| BoundPolicy { policy, bindings }));
                 }
                 Compiled::Binding(_) | Compiled::Unused => {}
             }
@@ -258,12 +314,16 @@ impl Phase {
 
     /// Returns the webhooks, unless the resource is exempt. No webhook can block its own removal.
     pub(super) fn webhooks_for(&self, attrs: &Attributes<'_>) -> &[Arc<WebhookEntry>] {
-        let is_exempt = attrs.resource.group == GROUP || !attrs.resource.is_stored() && attrs.resource.plural != "bindings";
+        let is_exempt = attrs.resource.group == GROUP
+            || !attrs.resource.is_stored() && attrs.resource.plural != "bindings";
         if is_exempt { &[] } else { &self.webhooks }
     }
 
     /// Returns the policies that may match. Policies and bindings themselves are exempt.
-    pub(super) fn policies_for(&self, attrs: &Attributes<'_>) -> impl Iterator<Item = &BoundPolicy> {
+    pub(super) fn policies_for(
+        &self,
+        attrs: &Attributes<'_>,
+    ) -> impl Iterator<Item = &BoundPolicy> {
         let (resource, subresource) = (attrs.resource, attrs.subresource);
         self.policies.iter().filter(move |bound| {
             bound.policy.value.matcher.may_match(resource, subresource)
@@ -273,7 +333,12 @@ impl Phase {
 
     fn may_call_webhook(&self, attrs: &Attributes<'_>) -> bool {
         !self.webhooks.is_empty()
-            && (self.webhooks_for(attrs).iter()).any(|entry| entry.webhook.matcher.may_match(attrs.resource, attrs.subresource))
+            && (self.webhooks_for(attrs).iter()).any(|entry| {
+                entry
+                    .webhook
+                    .matcher
+                    .may_match(attrs.resource, attrs.subresource)
+            })
     }
 
     fn may_apply(&self, attrs: &Attributes<'_>) -> bool {
@@ -292,17 +357,30 @@ impl Configuration {
 
     /// Makes a transaction fail if a policy, a binding or a webhook configuration is newer than this configuration.
     pub(super) fn add_compares(&self, txn: &mut Txn) {
-        let compare = |keys: Range<&'static str>| Compare::UnmodifiedSince(keys.start.into()..keys.end.into(), self.revision);
+        let compare = |keys: Range<&'static str>| {
+            Compare::UnmodifiedSince(keys.start.into()..keys.end.into(), self.revision)
+        };
         txn.compares.extend(KEY_RANGES.map(compare));
     }
 
     /// Returns the old object with its `managedFields`, and those of the new object. Decoding them is expensive, so they
     /// are omitted if nothing can read them.
-    pub(super) fn with_managed_fields<'a>(&self, attrs: &Attributes<'a>, object: &Object) -> (Cow<'a, Value>, Option<Value>) {
+    pub(super) fn with_managed_fields<'a>(
+        &self,
+        attrs: &Attributes<'a>,
+        object: &Object,
+    ) -> (Cow<'a, Value>, Option<Value>) {
         let is_read = [&self.mutating, &self.validating].iter().any(|phase| {
-            phase.may_call_webhook(attrs) || phase.policies_for(attrs).any(|bound| bound.policy.value.reads_managed_fields)
+            phase.may_call_webhook(attrs)
+                || phase
+                    .policies_for(attrs)
+                    .any(|bound| bound.policy.value.reads_managed_fields)
         });
-        let decode = |json: &str| is_read.then(|| serde_json::from_str::<Value>(json).ok()).flatten();
+        let decode = |json: &str| {
+            is_read
+                .then(|| serde_json::from_str::<Value>(json).ok())
+                .flatten()
+        };
         let mut old = Cow::Borrowed(attrs.old);
         if let Some(managed_fields) = decode(attrs.old_managed_fields) {
             meta::metadata_mut(old.to_mut()).insert("managedFields", managed_fields);

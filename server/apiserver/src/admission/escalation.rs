@@ -80,8 +80,16 @@ impl WriteCheck<'_> {
     /// Checks that the user may read the parameters of a policy or a binding, which its messages can reveal.
     pub(crate) async fn check_params(&mut self, new: &Value) -> Result<(), Status> {
         let (spec, resource) = (&new["spec"], &self.request.resource);
-        let field = if resource.kind.ends_with("Binding") { "paramRef" } else { "paramKind" };
-        let is_unchanged = |old: &Value| [field, "policyName"].iter().all(|name| old["spec"][name] == spec[name]);
+        let field = if resource.kind.ends_with("Binding") {
+            "paramRef"
+        } else {
+            "paramKind"
+        };
+        let is_unchanged = |old: &Value| {
+            [field, "policyName"]
+                .iter()
+                .all(|name| old["spec"][name] == spec[name])
+        };
         if spec[field].is_null() || self.old.is_some_and(is_unchanged) {
             return Ok(());
         }
@@ -92,8 +100,19 @@ impl WriteCheck<'_> {
             (&spec[field], "*", "*")
         } else {
             let plural = resource.plural.replace("policybindings", "policies");
-            policy = storage.get_builtin(&storage.snapshot(), (GROUP, &plural), "", spec["policyName"].text())?.1;
-            (&policy["spec"]["paramKind"], spec[field]["namespace"].text(), spec[field]["name"].text())
+            policy = storage
+                .get_builtin(
+                    &storage.snapshot(),
+                    (GROUP, &plural),
+                    "",
+                    spec["policyName"].text(),
+                )?
+                .1;
+            (
+                &policy["spec"]["paramKind"],
+                spec[field]["namespace"].text(),
+                spec[field]["name"].text(),
+            )
         };
         // If the kind is unknown, the user needs the permission for all that it may turn out to be.
         let api_version = param_kind["apiVersion"].as_str().unwrap_or("*/*");

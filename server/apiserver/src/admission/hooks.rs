@@ -45,7 +45,11 @@ pub(super) struct Versioned<'a> {
 }
 
 impl Versioned<'_> {
-    pub(super) fn inputs<'a>(&'a self, namespace_object: &'a Value, params: &'a Value) -> Inputs<'a> {
+    pub(super) fn inputs<'a>(
+        &'a self,
+        namespace_object: &'a Value,
+        params: &'a Value,
+    ) -> Inputs<'a> {
         Inputs {
             object: &self.object,
             old_object: &self.old,
@@ -85,7 +89,11 @@ pub(super) struct Reinvocation {
 
 impl Reinvocation {
     pub(super) fn should_run(&self, name: &str) -> bool {
-        self.round == 0 || self.invoked.iter().any(|(other, changes)| other == name && *changes < self.changes)
+        self.round == 0
+            || self
+                .invoked
+                .iter()
+                .any(|(other, changes)| other == name && *changes < self.changes)
     }
 
     pub(super) fn record_change(&mut self, has_changed: bool) {
@@ -113,17 +121,23 @@ impl Chain<'_> {
         attrs: &Attributes<'_>,
         object: &Value,
     ) -> Result<Option<Arc<ApiResource>>, Status> {
-        if !matcher.may_match(attrs.resource, attrs.subresource) || !matcher.matches_object(attrs, object) {
+        if !matcher.may_match(attrs.resource, attrs.subresource)
+            || !matcher.matches_object(attrs, object)
+        {
             return Ok(None);
         }
         let resource_set = self.admission.resource_sets.current();
-        let Some(version) = matcher.match_rules(attrs, attrs.name_of(object), &resource_set.scheme) else {
+        let Some(version) = matcher.match_rules(attrs, attrs.name_of(object), &resource_set.scheme)
+        else {
             return Ok(None);
         };
         let is_selected = match matcher.namespace_selector() {
-            Some(selector) if attrs.resource.namespaced => selector.matches(&*self.existing_namespace()?),
+            Some(selector) if attrs.resource.namespaced => {
+                selector.matches(&*self.existing_namespace()?)
+            }
             Some(selector) if attrs.is_for("", "namespaces") => {
-                let is_written = attrs.subresource.is_empty() && attrs.operation != Operation::Delete;
+                let is_written =
+                    attrs.subresource.is_empty() && attrs.operation != Operation::Delete;
                 selector.matches(if is_written { object } else { attrs.old })
             }
             _ => true,
@@ -139,7 +153,10 @@ impl Chain<'_> {
         let namespace = self.namespace()?;
         if namespace.is_null() {
             let namespaces = meta::builtin("", "v1", "namespaces");
-            return Err(Status::not_found(meta::object_ref(namespaces, &self.request.target.namespace)));
+            return Err(Status::not_found(meta::object_ref(
+                namespaces,
+                &self.request.target.namespace,
+            )));
         }
         Ok(namespace)
     }
@@ -155,7 +172,9 @@ impl Chain<'_> {
         Ok(Versioned {
             request: attrs.to_request(&resource, object, &self.options(attrs)),
             object: self.convert(attrs, Cow::Borrowed(object), versions).await?,
-            old: self.convert(attrs, Cow::Borrowed(attrs.old), versions).await?,
+            old: self
+                .convert(attrs, Cow::Borrowed(attrs.old), versions)
+                .await?,
             resource,
         })
     }
@@ -186,7 +205,9 @@ impl Chain<'_> {
         if let Some(webhook) = from.webhook() {
             let (storage, api_version) = (&self.admission.storage, to.api_version());
             let converted = storage.call_conversion_webhook(webhook, &api_version, vec![object]);
-            return Ok(Cow::Owned(Box::pin(converted).await?.pop().unwrap_or_default()));
+            return Ok(Cow::Owned(
+                Box::pin(converted).await?.pop().unwrap_or_default(),
+            ));
         }
         conversion::to_storage_version(from, &mut object);
         conversion::to_served_version(to, &mut object);
@@ -196,8 +217,12 @@ impl Chain<'_> {
     /// Returns the `CreateOptions`, `UpdateOptions` or `DeleteOptions` of the request.
     fn options(&self, attrs: &Attributes<'_>) -> Value {
         let mut options = self.delete_options.clone().unwrap_or_else(|| {
-            let fields = ["fieldManager", "fieldValidation"].map(|name| (name, self.request.query.get(name)));
-            fields.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+            let fields = ["fieldManager", "fieldValidation"]
+                .map(|name| (name, self.request.query.get(name)));
+            fields
+                .into_iter()
+                .filter(|(_, value)| !value.is_empty())
+                .collect()
         });
         options["apiVersion"] = "meta.k8s.io/v1".into();
         options["kind"] = format!("{:?}Options", attrs.operation).into();
@@ -208,7 +233,12 @@ impl Chain<'_> {
     }
 
     /// Takes over the `managedFields` that a policy or a webhook has set, as if the client had sent them.
-    pub(super) fn replace_managed_fields(&self, attrs: &Attributes<'_>, object: &mut Object, sent: Option<&Value>) {
+    pub(super) fn replace_managed_fields(
+        &self,
+        attrs: &Attributes<'_>,
+        object: &mut Object,
+        sent: Option<&Value>,
+    ) {
         let manager = FieldManager {
             resource: attrs.subresource_kind.unwrap_or(attrs.resource),
             manager: self.request.field_manager(),
@@ -218,7 +248,9 @@ impl Chain<'_> {
         };
         let value = &object.value;
         let replaced = match sent {
-            Some(_) => manager.update(Some(value), value, &object.managed_fields, sent).ok(),
+            Some(_) => manager
+                .update(Some(value), value, &object.managed_fields, sent)
+                .ok(),
             None => Some(String::new()),
         };
         if let Some(replaced) = replaced {
@@ -235,7 +267,8 @@ impl Chain<'_> {
     ) -> Result<T, Status> {
         loop {
             let result = if self.session.may_run_long {
-                self.evaluate_on_dedicated_thread(inputs, evaluate.clone()).await?
+                self.evaluate_on_dedicated_thread(inputs, evaluate.clone())
+                    .await?
             } else {
                 let start = Instant::now();
                 let result = evaluate(inputs, &self.session);
@@ -265,22 +298,43 @@ impl Chain<'_> {
         inputs: Inputs<'_>,
         evaluate: impl Fn(Inputs<'_>, &Session) -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let values = [inputs.object, inputs.old_object, inputs.request, inputs.namespace_object, inputs.params];
+        let values = [
+            inputs.object,
+            inputs.old_object,
+            inputs.request,
+            inputs.namespace_object,
+            inputs.params,
+        ];
         let (values, session) = (values.map(Value::clone), self.session.clone());
         let work = move |_: &_| {
             let [object, old_object, request, namespace_object, params] = &values;
-            evaluate(Inputs { object, old_object, request, namespace_object, params }, &session)
+            evaluate(
+                Inputs {
+                    object,
+                    old_object,
+                    request,
+                    namespace_object,
+                    params,
+                },
+                &session,
+            )
         };
-        let result = self.admission.long_evaluations.run(Some(EVALUATION_QUEUE_TIMEOUT), work).await;
+        let result = self
+            .admission
+            .long_evaluations
+            .run(Some(EVALUATION_QUEUE_TIMEOUT), work)
+            .await;
         result.map_err(|_| {
-            let message = "admission policies take too long for other requests, please try again later";
+            let message =
+                "admission policies take too long for other requests, please try again later";
             Status::new(Reason::TooManyRequests, message).with_retry_after(1)
         })
     }
 
     async fn authorize(&mut self, check: &AuthorizationCheck) -> AuthorizationDecision {
         let account = check.service_account.as_ref();
-        let account = account.map(|(namespace, name)| UserInfo::for_service_account(namespace, name));
+        let account =
+            account.map(|(namespace, name)| UserInfo::for_service_account(namespace, name));
         let attrs = auth::Attributes {
             verb: &check.verb,
             path: check.path.as_deref(),
@@ -306,8 +360,16 @@ impl Chain<'_> {
 
     /// Returns the parameters for which a policy is evaluated, or why the binding is misconfigured. A policy without
     /// parameters is evaluated once, with null.
-    pub(super) async fn params(&mut self, policy: &Policy, binding: &Binding) -> Result<Result<Vec<Value>, String>, Status> {
-        let Some(param_ref) = binding.param_ref.as_ref().filter(|_| !policy.param_kind.is_null()) else {
+    pub(super) async fn params(
+        &mut self,
+        policy: &Policy,
+        binding: &Binding,
+    ) -> Result<Result<Vec<Value>, String>, Status> {
+        let Some(param_ref) = binding
+            .param_ref
+            .as_ref()
+            .filter(|_| !policy.param_kind.is_null())
+        else {
             return Ok(Ok(vec![Value::Null]));
         };
         let storage = &self.admission.storage;
@@ -317,15 +379,29 @@ impl Chain<'_> {
             resource_set = Box::pin(self.admission.resource_sets.latest(storage)).await?;
         }
         let Some(resource) = find_param_kind(&resource_set.scheme, &policy.param_kind) else {
-            let (api_version, kind) = (policy.param_kind["apiVersion"].text(), policy.param_kind["kind"].text());
-            return Ok(Err(format!("failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'")));
+            let (api_version, kind) = (
+                policy.param_kind["apiVersion"].text(),
+                policy.param_kind["kind"].text(),
+            );
+            return Ok(Err(format!(
+                "failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'"
+            )));
         };
-        let namespace = match (resource.namespaced, &*param_ref.namespace, &*self.request.target.namespace) {
+        let namespace = match (
+            resource.namespaced,
+            &*param_ref.namespace,
+            &*self.request.target.namespace,
+        ) {
             (true, "", "") => {
                 return Ok(Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".to_owned()));
             }
             (true, "", namespace) | (true, namespace, _) | (false, namespace @ "", _) => namespace,
-            (false, ..) => return Ok(Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned())),
+            (false, ..) => {
+                return Ok(Err(
+                    "paramRef.namespace must not be provided for a cluster-scoped `paramKind`"
+                        .to_owned(),
+                ));
+            }
         };
         let key = resource.key(namespace, &param_ref.name);
         let mut params = Vec::new();
@@ -337,11 +413,14 @@ impl Chain<'_> {
             }
         } else {
             let found = storage.get_converted(resource, &key).await?;
-            self.txn.compare_mod_revision_once(&key, found.as_ref().map_or(0, |found| found.revision));
+            self.txn
+                .compare_mod_revision_once(&key, found.as_ref().map_or(0, |found| found.revision));
             params.extend(found.map(|found| found.value(resource)).transpose()?);
         }
         if params.is_empty() && param_ref.is_required {
-            return Ok(Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned()));
+            return Ok(Err(
+                "no params found for policy binding with `Deny` parameterNotFoundAction".to_owned(),
+            ));
         }
         Ok(Ok(params))
     }
@@ -360,39 +439,75 @@ impl Chain<'_> {
         let versioned = self.versioned(attrs, object, resource).await?;
         if webhook.has_conditions() {
             let entry = entry.clone();
-            let evaluate = move |inputs: Inputs<'_>, session: &Session| entry.webhook.matches_conditions(inputs, session);
-            match self.evaluate(versioned.inputs(&Value::Null, &Value::Null), evaluate).await? {
+            let evaluate = move |inputs: Inputs<'_>, session: &Session| {
+                entry.webhook.matches_conditions(inputs, session)
+            };
+            match self
+                .evaluate(versioned.inputs(&Value::Null, &Value::Null), evaluate)
+                .await?
+            {
                 Ok(true) => {}
-                Err(message) if !webhook.ignores_failure => return Err(attrs.forbidden(object, &message)),
+                Err(message) if !webhook.ignores_failure => {
+                    return Err(attrs.forbidden(object, &message));
+                }
                 _ => return Ok(None),
             }
         }
         if attrs.is_dry_run && !webhook.supports_dry_run {
-            return Err(Status::bad_request(format!("admission webhook {:?} does not support dry run", webhook.name)));
+            return Err(Status::bad_request(format!(
+                "admission webhook {:?} does not support dry run",
+                webhook.name
+            )));
         }
         Ok(Some(versioned))
     }
 
     /// Calls a webhook, unless an earlier attempt has sent it the same request.
-    pub(super) async fn call_webhook(&self, entry: &Arc<WebhookEntry>, round: usize, request: Value) -> WebhookCall {
+    pub(super) async fn call_webhook(
+        &self,
+        entry: &Arc<WebhookEntry>,
+        round: usize,
+        request: Value,
+    ) -> WebhookCall {
         let mut calls = self.calls.iter();
-        let result = match calls.find(|call| Arc::ptr_eq(&call.entry, entry) && call.round == round && call.request == request) {
+        let result = match calls.find(|call| {
+            Arc::ptr_eq(&call.entry, entry) && call.round == round && call.request == request
+        }) {
             Some(call) => call.result.clone(),
             None => self.send_review(entry, request.clone()).await,
         };
-        WebhookCall { entry: entry.clone(), round, request, result }
+        WebhookCall {
+            entry: entry.clone(),
+            round,
+            request,
+            result,
+        }
     }
 
     async fn send_review(&self, entry: &WebhookEntry, request: Value) -> Result<Response, String> {
         let (webhook, start) = (&entry.webhook, Instant::now());
-        if self.request.is_internal && entry.backoff_until.lock().is_some_and(|until| start < until) {
+        if self.request.is_internal
+            && entry
+                .backoff_until
+                .lock()
+                .is_some_and(|until| start < until)
+        {
             return Err("the previous call has failed".to_owned());
         }
         let uid = uuid::Uuid::new_v4().to_string();
         let review = webhook.review(request, &uid)?;
-        let response = entry.client.call_with_limit(&self.admission.storage, webhook.timeout, &review, MAX_RESPONSE_BYTES);
-        let response = response.await.map_err(|error| format!("failed to call webhook: {error}"));
-        *entry.backoff_until.lock() = response.is_err().then(|| start + start.elapsed() * CONTROLLER_BACKOFF_FACTOR);
+        let response = entry.client.call_with_limit(
+            &self.admission.storage,
+            webhook.timeout,
+            &review,
+            MAX_RESPONSE_BYTES,
+        );
+        let response = response
+            .await
+            .map_err(|error| format!("failed to call webhook: {error}"));
+        *entry.backoff_until.lock() = response
+            .is_err()
+            .then(|| start + start.elapsed() * CONTROLLER_BACKOFF_FACTOR);
         webhook.parse_response(&response?, &uid)
     }
 
@@ -400,7 +515,8 @@ impl Chain<'_> {
     /// identifies the call in audit annotations.
     pub(super) fn finish_call(&mut self, call: WebhookCall, key: &str) -> Result<Value, Status> {
         let (entry, result) = (call.entry.clone(), call.result.clone());
-        self.calls.retain(|other| !Arc::ptr_eq(&other.entry, &entry) || other.round != call.round);
+        self.calls
+            .retain(|other| !Arc::ptr_eq(&other.entry, &entry) || other.round != call.round);
         self.calls.push(call);
         let name = &entry.webhook.name;
         match result {
@@ -412,11 +528,17 @@ impl Chain<'_> {
                 response.denial.map_or(Ok(response.patch), Err)
             }
             Err(error) if entry.webhook.ignores_failure => {
-                tracing::warn!(webhook = name, error, "an admission webhook failed; its failure policy lets the request proceed");
+                tracing::warn!(
+                    webhook = name,
+                    error,
+                    "an admission webhook failed; its failure policy lets the request proceed"
+                );
                 self.annotate(|| (format!("failed-open.{key}"), name.clone()));
                 Ok(Value::Null)
             }
-            Err(error) => Err(Status::internal_error(&format!("failed calling webhook {name:?}: {error}"))),
+            Err(error) => Err(Status::internal_error(&format!(
+                "failed calling webhook {name:?}: {error}"
+            ))),
         }
     }
 }

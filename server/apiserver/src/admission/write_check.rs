@@ -137,4 +137,3 @@ impl WriteCheck<'_> {
             .is_some()
     }
 }
-

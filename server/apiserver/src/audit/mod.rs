@@ -172,7 +172,8 @@ impl AuditContext {
         let Some(pending) = &mut self.0 else { return };
         for (name, value) in annotations {
             // A patch can contain secrets, so it is logged only together with the request body.
-            let is_hidden = name.starts_with("patch.webhook.") && pending.config.level < Level::Request;
+            let is_hidden =
+                name.starts_with("patch.webhook.") && pending.config.level < Level::Request;
             if !is_hidden && pending.event["annotations"].get(truncate(&name)).is_none() {
                 let value = &value[..value.floor_char_boundary(MAX_ANNOTATION_BYTES)];
                 pending.event["annotations"][truncate(&name)] = value.into();

@@ -24,7 +24,7 @@ use holdfast_net::jwt::{PublicKey, Token};
 use holdfast_net::listener::Peer;
 use holdfast_net::offload::Offload;
 use http::HeaderMap;
-use http::header::AUTHORIZATION;
+use AUTHORIZATION;
 use parking_lot::RwLock;
 use ring::digest;
 
@@ -32,7 +32,7 @@ use self::oidc::Issuer;
 use self::preconditions::{AuthContext, AuthPreconditions};
 use self::serviceaccount::ServiceAccountAuthenticator;
 use self::x509::certificate_user;
-use crate::options::{AuthOptions, load_file};
+use crate::options::{AuthOptions, AuthorizationMode, load_file};
 use crate::storage::client::StorageClient;
 use crate::webhook::{Webhook, load_webhook};
 
@@ -223,6 +223,17 @@ impl Authenticator {
                 }
                 Err(message) => errors.push(message),
             }
+        }
+        // Otherwise kube-apiserver ignores a password, and treats the client as anonymous.
+        if options.modes.contains(&AuthorizationMode::AlwaysAllow)
+            && headers
+                .get(http::header::AUTHORIZATION)
+                .is_some_and(|value| value.as_bytes().starts_with(b"Basic "))
+        {
+            errors.push(
+                "passwords are not supported: use a client certificate or a bearer token"
+                    .to_owned(),
+            );
         }
         let anonymous_paths = self.tokens.anonymous_paths.as_ref();
         match anonymous_paths

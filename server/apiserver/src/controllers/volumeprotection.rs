@@ -57,14 +57,20 @@ async fn is_class_used(registry: &Registry, class: &str) -> Result<bool, Status>
         let resource = meta::builtin("", "v1", plural);
         let visit = |record: &KeyValue| {
             // An object that cannot be read may use it.
-            is_used |= codec::decode(&record.value, record.mod_revision, resource).map_or(true, |object| {
-                let status = &object["status"];
-                object["spec"]["volumeAttributesClassName"] == class
-                    || status["currentVolumeAttributesClassName"] == class
-                    || status["modifyVolumeStatus"]["targetVolumeAttributesClassName"] == class
-            });
+            is_used |= codec::decode(&record.value, record.mod_revision, resource).map_or(
+                true,
+                |object| {
+                    let status = &object["status"];
+                    object["spec"]["volumeAttributesClassName"] == class
+                        || status["currentVolumeAttributesClassName"] == class
+                        || status["modifyVolumeStatus"]["targetVolumeAttributesClassName"] == class
+                },
+            );
         };
-        registry.storage.for_each(&snapshot, &resource.key("", ""), visit).await?;
+        registry
+            .storage
+            .for_each(&snapshot, &resource.key("", ""), visit)
+            .await?;
     }
     Ok(is_used)
 }

@@ -120,7 +120,14 @@ impl Handler {
         let mut request = Request {
             auth: auth.clone(),
             verb,
-            output: negotiation::negotiate(headers, &resource, target, query, self.storage.now())?,
+            output: negotiation::negotiate(
+                headers,
+                verb,
+                &resource,
+                target,
+                query,
+                self.storage.now(),
+            )?,
             resource,
             target: target.clone(),
             query: query.clone(),
@@ -191,7 +198,10 @@ impl Handler {
             request.body = context.body.bytes.clone();
         }
         // Requests that may wait for a webhook do not take the seats of other requests.
-        let (webhook, bulkhead) = (self.storage.webhooks.for_resource(&request.resource), request.bulkhead.clone());
+        let (webhook, bulkhead) = (
+            self.storage.webhooks.for_resource(&request.resource),
+            request.bulkhead.clone(),
+        );
         let seat = match (&bulkhead, &webhook) {
             (Some(bulkhead), None) => Self::seat(&bulkhead.flow_control, &request, context).await?,
             (_, Some(webhook)) => flowcontrol::try_seat(&webhook.seats)?,

@@ -79,7 +79,9 @@ pub(crate) fn strategy_for(resource: &ApiResource) -> &'static dyn Strategy {
         ("", "ResourceQuota") => &ResourceQuotaStrategy,
         ("", "Secret") => &SecretStrategy,
         ("", "Service") => &ServiceStrategy,
-        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy") => &ValidatingAdmissionPolicyStrategy,
+        ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy") => {
+            &ValidatingAdmissionPolicyStrategy
+        }
         ("apiextensions.k8s.io", "CustomResourceDefinition") => &CrdStrategy,
         ("apps", "Deployment") => &DeploymentStrategy,
         ("batch", "Job") => &JobStrategy,

@@ -6,7 +6,7 @@ use holdfast_machinery::printers::IncludeObject;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_machinery::serializer::decode::MediaType;
 use http::HeaderMap;
-use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, USER_AGENT};
 
 use super::path::{Query, Target};
 
@@ -23,6 +23,16 @@ pub(crate) enum Representation {
     Table,
     /// `as=PartialObjectMetadata`, or `as=PartialObjectMetadataList` for a list.
     Metadata,
+}
+
+/// The encoding of a response.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    #[default]
+    Json,
+    IndentedJson,
+    Yaml,
+    Protobuf,
 }
 
 /// One entry of an `Accept` header.
@@ -66,20 +76,29 @@ impl<'a> Clause<'a> {
 fn not_acceptable() -> Status {
     Status::new(
         Reason::NotAcceptable,
-        "only the following media types are accepted: application/json, application/vnd.kubernetes.protobuf",
+        "only the following media types are accepted: application/json, application/yaml, application/vnd.kubernetes.protobuf",
     )
 }
 
 /// Negotiates the format of the response.
 pub(crate) fn negotiate(
     headers: &HeaderMap,
+    verb: &str,
     resource: &ApiResource,
     target: &Target,
     query: &Query,
     now: i64,
 ) -> Result<MediaTypeOptions, Status> {
-    let has_tables = matches!(target.subresource.as_str(), "" | "status" | "scale");
-    let (representation, is_protobuf) = negotiate_representation(headers, resource, has_tables)?;
+    let has_tables = matches!(target.subresource.as_str(), "" | "status" | "scale")
+        && resource.supports_verb("get");
+    let (representation, encoding) = match negotiate_representation(headers, resource, has_tables)?
+    {
+        (_, Encoding::Yaml) if verb == "watch" => return Err(not_acceptable()),
+        (representation, Encoding::Json) if wants_indentation(headers, query) => {
+            (representation, Encoding::IndentedJson)
+        }
+        negotiated => negotiated,
+    };
     let include = match query.get("includeObject") {
         "" | "Metadata" => IncludeObject::Metadata,
         "Object" => IncludeObject::Object,
@@ -92,28 +111,45 @@ pub(crate) fn negotiate(
     };
     Ok(MediaTypeOptions {
         representation,
-        is_protobuf,
+        encoding,
         include,
         accepts_gzip: accepts_gzip(headers),
         now,
     })
 }
 
-/// Returns the negotiated representation, and whether to send protobuf. `has_tables` is false for subresources that
-/// have no other representation. Tables and complete custom resources are sent only as JSON.
+/// Returns whether the client has asked for indented JSON, or is a program whose output people read.
+fn wants_indentation(headers: &HeaderMap, query: &Query) -> bool {
+    let agent = headers
+        .get(USER_AGENT)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
+    match query.get("pretty") {
+        "" => ["curl", "Wget", "Mozilla"]
+            .iter()
+            .any(|name| agent.starts_with(name)),
+        value => matches!(value, "1" | "t" | "T" | "true" | "TRUE" | "True"),
+    }
+}
+
+/// Returns the negotiated representation and encoding. `has_tables` is false for reviews and for subresources that have
+/// no other representation. Tables and complete custom resources are not sent as protobuf.
 fn negotiate_representation(
     headers: &HeaderMap,
     resource: &ApiResource,
     has_tables: bool,
-) -> Result<(Representation, bool), Status> {
+) -> Result<(Representation, Encoding), Status> {
     if !headers.contains_key(ACCEPT) {
-        return Ok((Representation::Object, false));
+        return Ok((Representation::Object, Encoding::Json));
     }
     for clause in Clause::all(headers) {
-        let is_protobuf = clause.media_type == PROTOBUF;
-        if !is_protobuf && !clause.is_json() {
-            continue;
-        }
+        let encoding = match clause.media_type {
+            PROTOBUF => Encoding::Protobuf,
+            "application/yaml" => Encoding::Yaml,
+            _ if clause.is_json() => Encoding::Json,
+            _ => continue,
+        };
+        let is_protobuf = encoding == Encoding::Protobuf;
         let representation = match clause.parameter("as") {
             "" if is_protobuf && resource.custom.is_some() => continue,
             "" => Representation::Object,
@@ -125,7 +161,7 @@ fn negotiate_representation(
             }
             _ => continue,
         };
-        return Ok((representation, is_protobuf));
+        return Ok((representation, encoding));
     }
     Err(not_acceptable())
 }
@@ -235,12 +271,17 @@ pub(crate) fn patch_type(
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MediaTypeOptions {
     pub(crate) representation: Representation,
-    /// Whether to send protobuf instead of JSON.
-    pub(crate) is_protobuf: bool,
+    pub(crate) encoding: Encoding,
     pub(crate) include: IncludeObject,
     pub(crate) accepts_gzip: bool,
     /// The time of the request in seconds since the Unix epoch. Tables compute ages from it.
     pub(crate) now: i64,
+}
+
+impl MediaTypeOptions {
+    pub(crate) fn is_protobuf(&self) -> bool {
+        self.encoding == Encoding::Protobuf
+    }
 }
 
 #[cfg(test)]
@@ -263,16 +304,16 @@ mod tests {
             |headers: &HeaderMap, has_tables| negotiate_representation(headers, pods, has_tables);
         assert_eq!(
             representation(&table, true),
-            Ok((Representation::Table, false))
+            Ok((Representation::Table, Encoding::Json))
         );
         assert_eq!(
             representation(&table, false),
-            Ok((Representation::Object, false))
+            Ok((Representation::Object, Encoding::Json))
         );
         let typed = accepting("application/vnd.kubernetes.protobuf,application/json");
         assert_eq!(
             representation(&typed, true),
-            Ok((Representation::Object, true))
+            Ok((Representation::Object, Encoding::Protobuf))
         );
         assert!(prefers_protobuf_errors(&typed));
         let metadata = accepting(
@@ -280,7 +321,7 @@ mod tests {
         );
         assert_eq!(
             representation(&metadata, true),
-            Ok((Representation::Metadata, true))
+            Ok((Representation::Metadata, Encoding::Protobuf))
         );
         assert!(!prefers_protobuf_errors(&metadata));
         let table = accepting(
@@ -288,11 +329,11 @@ mod tests {
         );
         assert_eq!(
             representation(&table, true),
-            Ok((Representation::Object, false))
+            Ok((Representation::Object, Encoding::Json))
         );
         assert_eq!(
             representation(&accepting("*/*"), true),
-            Ok((Representation::Object, false))
+            Ok((Representation::Object, Encoding::Json))
         );
         let none = representation(&accepting("text/html"), true).unwrap_err();
         assert_eq!(none.reason, Reason::NotAcceptable);

@@ -25,7 +25,12 @@ impl Recorder {
 
     pub(crate) fn record(&self, notes: Notes) {
         let is_empty = notes.warnings.is_empty() && notes.annotations.is_empty();
-        let Some(mut recorded) = self.0.as_ref().filter(|_| !is_empty).map(|shared| shared.lock()) else {
+        let Some(mut recorded) = self
+            .0
+            .as_ref()
+            .filter(|_| !is_empty)
+            .map(|shared| shared.lock())
+        else {
             return;
         };
         recorded.warnings.extend(notes.warnings);
@@ -36,6 +41,8 @@ impl Recorder {
 
     pub(crate) fn take(&self) -> Notes {
         let shared = self.0.as_ref();
-        shared.map(|shared| std::mem::take(&mut *shared.lock())).unwrap_or_default()
+        shared
+            .map(|shared| std::mem::take(&mut *shared.lock()))
+            .unwrap_or_default()
     }
 }

@@ -1,6 +1,7 @@
 //! Response writers: serialize objects, lists and errors in the negotiated format.
 
 pub(crate) mod protobuf;
+mod readable;
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use http_body::Frame;
 use http_body_util::{Full, StreamBody};
 
 use crate::flowcontrol::STREAMED_RESPONSE_CHARGE;
-use crate::request::negotiation::{MediaTypeOptions, Representation};
+use crate::request::negotiation::{Encoding, MediaTypeOptions, Representation};
 use crate::storage;
 use crate::storage::{KeyValue, Records, codec};
 
@@ -188,9 +189,16 @@ impl RestResponse {
     }
 
     pub(crate) fn into_response(self, output: &MediaTypeOptions) -> Response<Body> {
+        let is_for_people = matches!(output.encoding, Encoding::IndentedJson | Encoding::Yaml);
         let mut response = match self.content {
+            Content::Json(json) if is_for_people => {
+                readable::object_response(self.code, json, output)
+            }
+            Content::ListChunks(items) if is_for_people => {
+                readable::streamed_response(self.code, items, output)
+            }
             Content::Json(json) => match output
-                .is_protobuf
+                .is_protobuf()
                 .then(|| storage::protobuf::encode_object(&json))
                 .flatten()
             {
@@ -302,7 +310,7 @@ impl List<'_> {
         output: &MediaTypeOptions,
     ) -> Result<RestResponse, Status> {
         match output.representation {
-            representation if output.is_protobuf => {
+            representation if output.is_protobuf() => {
                 self.protobuf_response(records, representation).await
             }
             Representation::Object => self.json_response(records),

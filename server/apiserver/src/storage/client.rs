@@ -254,7 +254,10 @@ impl StorageClient {
     /// Returns whether the compares of a transaction hold in the local replica.
     pub(crate) fn holds(&self, txn: &Txn) -> bool {
         let snapshot = self.snapshot();
-        let revisions = |key: &[u8]| self.revisions(&snapshot, &String::from_utf8_lossy(key)).unwrap_or_default();
+        let revisions = |key: &[u8]| {
+            self.revisions(&snapshot, &String::from_utf8_lossy(key))
+                .unwrap_or_default()
+        };
         txn.compares.iter().all(|compare| match compare {
             Compare::ModRevision(key, expected) => revisions(key).1 == *expected,
             Compare::CreateRevision(key, expected) => revisions(key).0 == *expected,
@@ -266,7 +269,9 @@ impl StorageClient {
                     ..RangeRequest::default()
                 };
                 let found = self.range(&snapshot, &request);
-                found.is_ok_and(|mut found| found.records.all(|record| record.mod_revision <= *revision))
+                found.is_ok_and(|mut found| {
+                    found.records.all(|record| record.mod_revision <= *revision)
+                })
             }
         })
     }

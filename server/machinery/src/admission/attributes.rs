@@ -59,7 +59,9 @@ impl<'a> Attributes<'a> {
 
     /// Returns whether the request creates an object of this built-in resource.
     pub fn creates(&self, group: &str, plural: &str) -> bool {
-        self.operation == Operation::Create && self.subresource.is_empty() && self.is_for(group, plural)
+        self.operation == Operation::Create
+            && self.subresource.is_empty()
+            && self.is_for(group, plural)
     }
 
     /// Returns whether the request updates an object of this built-in resource, through this subresource.
@@ -82,7 +84,10 @@ impl<'a> Attributes<'a> {
 
     /// Returns the error with which a plugin rejects the request.
     pub fn forbidden(&self, object: &Value, message: &str) -> Status {
-        let names = [self.name_of(object), object["metadata"]["generateName"].text()];
+        let names = [
+            self.name_of(object),
+            object["metadata"]["generateName"].text(),
+        ];
         let name = names.into_iter().find(|name| !name.is_empty());
         let object_ref = ObjectRef {
             group: self.resource.group.clone(),
@@ -115,7 +120,10 @@ impl<'a> Attributes<'a> {
             ("subResource", self.subresource),
             ("requestSubResource", self.subresource),
             ("name", name),
-            ("namespace", if is_namespace { name } else { self.namespace }),
+            (
+                "namespace",
+                if is_namespace { name } else { self.namespace },
+            ),
         ] {
             if !text.is_empty() {
                 request[field] = text.into();

@@ -5,8 +5,8 @@ use std::sync::{Arc, LazyLock};
 use bumpalo::Bump;
 
 use crate::cel::{
-    AUTHORIZER, AuthorizationCheck, AuthorizationDecision, Budget, Composition, DeclType, EvalError,
-    Evaluator, Program, RESOURCE_CHECK, Type,
+    AUTHORIZER, AuthorizationCheck, AuthorizationDecision, Budget, Composition, DeclType,
+    EvalError, Evaluator, Program, RESOURCE_CHECK, Type,
 };
 use crate::json::{Value, json};
 
@@ -91,11 +91,24 @@ impl Compiler {
             ("oldObject", object.clone()),
             ("request", request),
             ("namespaceObject", namespace),
-            (params.as_ref().map_or("", |_| "params"), params.unwrap_or_else(DeclType::any)),
+            (
+                params.as_ref().map_or("", |_| "params"),
+                params.unwrap_or_else(DeclType::any),
+            ),
             ("authorizer", DeclType::opaque(AUTHORIZER)),
-            ("authorizer.requestResource", DeclType::opaque(RESOURCE_CHECK)),
+            (
+                "authorizer.requestResource",
+                DeclType::opaque(RESOURCE_CHECK),
+            ),
             // With this, an unknown variable is reported as an undefined field.
-            (if variables.items().is_empty() { "" } else { "variables" }, empty),
+            (
+                if variables.items().is_empty() {
+                    ""
+                } else {
+                    "variables"
+                },
+                empty,
+            ),
         ];
         let inputs = inputs.map(|(name, decl_type)| (name.to_owned(), decl_type));
         let variables = variables.items().iter();
@@ -119,7 +132,9 @@ impl Compiler {
         let program = program.and_then(|program| match (&types[..], &program.output_type) {
             (_, actual) if types.contains(actual) => Ok(program),
             ([expected], actual) => Err(format!("must evaluate to {expected} but got {actual}")),
-            (_, actual) => Err(format!("must evaluate to one of [string null_type] but got {actual}")),
+            (_, actual) => Err(format!(
+                "must evaluate to one of [string null_type] but got {actual}"
+            )),
         });
         Expression {
             path,
@@ -154,7 +169,11 @@ impl Compiler {
             &Value::Null,
         ];
         let budget = Budget::default();
-        let work = if session.may_run_long { budget.work } else { SHORT_WORK };
+        let work = if session.may_run_long {
+            budget.work
+        } else {
+            SHORT_WORK
+        };
         Evaluation {
             evaluator: self.0.evaluator(arena, &values, &session.decisions, work),
             may_run_long: session.may_run_long,

@@ -56,9 +56,12 @@ impl Matcher {
     /// Returns false if no request for a resource can match. This is cheaper than [`Self::match_rules`].
     pub fn may_match(&self, resource: &ApiResource, subresource: &str) -> bool {
         // Events are the only resource that is served in two groups.
-        let is_in_group = |rule: &Rule| contains(&rule.groups, &resource.group) || resource.plural == "events";
+        let is_in_group =
+            |rule: &Rule| contains(&rule.groups, &resource.group) || resource.plural == "events";
         let may_match = |rule: &Rule| rule.has_resource(resource, subresource) && is_in_group(rule);
-        self.rules.as_ref().is_none_or(|rules| rules.iter().any(may_match))
+        self.rules
+            .as_ref()
+            .is_none_or(|rules| rules.iter().any(may_match))
     }
 
     /// Returns the version of the resource that a rule matches, if any. `name` is that of the object.
@@ -69,13 +72,16 @@ impl Matcher {
         scheme: &'a Scheme,
     ) -> Option<&'a Arc<ApiResource>> {
         let find = |rules: &[Rule]| {
-            let mut rules = rules.iter().filter(|rule| rule.matches_request(attrs, name));
+            let mut rules = rules
+                .iter()
+                .filter(|rule| rule.matches_request(attrs, name));
             if rules.clone().any(|rule| rule.has_version(attrs.resource)) {
                 return Some(attrs.resource);
             }
             rules.find_map(|rule| {
                 let mut versions = scheme.all().iter().filter(|_| self.is_equivalent);
-                versions.find(|other| other.prefix == attrs.resource.prefix && rule.has_version(other))
+                versions
+                    .find(|other| other.prefix == attrs.resource.prefix && rule.has_version(other))
             })
         };
         let found = self.rules.as_deref().map_or(Some(attrs.resource), find)?;
@@ -111,7 +117,11 @@ impl Rule {
 
     /// Checks everything except the group and the version.
     fn matches_request(&self, attrs: &Attributes<'_>, name: &str) -> bool {
-        let other_scope = if attrs.resource.namespaced { "Cluster" } else { "Namespaced" };
+        let other_scope = if attrs.resource.namespaced {
+            "Cluster"
+        } else {
+            "Namespaced"
+        };
         self.has_resource(attrs.resource, attrs.subresource)
             && contains(&self.operations, attrs.operation.name())
             && self.scope != other_scope
@@ -120,11 +130,18 @@ impl Rule {
 }
 
 fn contains(patterns: &[String], name: &str) -> bool {
-    patterns.iter().any(|pattern| pattern == "*" || pattern == name)
+    patterns
+        .iter()
+        .any(|pattern| pattern == "*" || pattern == name)
 }
 
 fn parse_rules(rules: &Value) -> Vec<Rule> {
-    let strings = |list: &Value| list.items().iter().map(|item| item.text().to_owned()).collect();
+    let strings = |list: &Value| {
+        list.items()
+            .iter()
+            .map(|item| item.text().to_owned())
+            .collect()
+    };
     let split = |item: &Value| {
         let (resource, subresource) = item.text().split_once('/').unwrap_or((item.text(), ""));
         (resource.to_owned(), subresource.to_owned())

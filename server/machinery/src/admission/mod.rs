@@ -52,7 +52,9 @@ pub(crate) fn compile_errors(kind: &str, object: &Value, is_update: bool) -> Vec
 
 /// Decodes an object that a webhook or a policy has patched. It keeps its type, and loses unknown fields.
 fn decode_patched(kind: &ApiResource, mut patched: Value) -> Result<Value, String> {
-    let fields = patched.as_object_mut().ok_or("the result is not an object")?;
+    let fields = patched
+        .as_object_mut()
+        .ok_or("the result is not an object")?;
     fields.insert("apiVersion", kind.api_version().into());
     fields.insert("kind", kind.kind.as_str().into());
     let decoded = match (&kind.custom, kind.schema) {
@@ -60,5 +62,7 @@ fn decode_patched(kind: &ApiResource, mut patched: Value) -> Result<Value, Strin
         (None, Some(model)) => decode_value(patched, Models::builtin(), model),
         (None, None) => return Ok(patched),
     };
-    decoded.map(|decoded| decoded.value).map_err(|error| error.message)
+    decoded
+        .map(|decoded| decoded.value)
+        .map_err(|error| error.message)
 }

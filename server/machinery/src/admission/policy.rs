@@ -101,19 +101,30 @@ impl Policy {
         let list = |name: &str| spec[name].items().iter().enumerate();
         let validations = list("validations").map(|(index, validation)| {
             let compile = |field: &str, purpose| {
-                compiler.compile(format!("validations[{index}].{field}"), &validation[field], purpose)
+                compiler.compile(
+                    format!("validations[{index}].{field}"),
+                    &validation[field],
+                    purpose,
+                )
             };
             Validation {
                 expression: compile("expression", Purpose::Validation),
                 message_expression: (!validation["messageExpression"].text().is_empty())
                     .then(|| compile("messageExpression", Purpose::Message)),
                 message: validation["message"].text().trim().to_owned(),
-                reason: validation["reason"].as_str().unwrap_or("Invalid").to_owned(),
+                reason: validation["reason"]
+                    .as_str()
+                    .unwrap_or("Invalid")
+                    .to_owned(),
             }
         });
         let audit_annotations = list("auditAnnotations").map(|(index, annotation)| {
             let path = format!("auditAnnotations[{index}].valueExpression");
-            let value = compiler.compile(path, &annotation["valueExpression"], Purpose::AuditAnnotation);
+            let value = compiler.compile(
+                path,
+                &annotation["valueExpression"],
+                Purpose::AuditAnnotation,
+            );
             (annotation["key"].text().to_owned(), value)
         });
         let mutations = list("mutations").map(|(index, mutation)| {
@@ -122,7 +133,10 @@ impl Policy {
                 _ => ("applyConfiguration", Purpose::ApplyConfiguration),
             };
             let path = format!("mutations[{index}].{field}.expression");
-            (purpose, compiler.compile(path, &mutation[field]["expression"], purpose))
+            (
+                purpose,
+                compiler.compile(path, &mutation[field]["expression"], purpose),
+            )
         });
         Self {
             name: policy["metadata"]["name"].text().to_owned(),
@@ -155,7 +169,11 @@ impl Policy {
             .chain(self.mutations.iter().map(|(_, mutation)| mutation));
         for expression in expressions {
             if let Err(message) = &expression.program {
-                report(format!("spec.{}", expression.path), &expression.source, message);
+                report(
+                    format!("spec.{}", expression.path),
+                    &expression.source,
+                    message,
+                );
             }
         }
     }
@@ -170,7 +188,8 @@ impl Policy {
 
     /// Evaluates a validating policy, including its match conditions, and applies the failure policy.
     pub fn validate(&self, inputs: Inputs<'_>, session: &Session) -> Result<Verdict, Interrupt> {
-        let failure = |index, message| (!self.ignores_failure).then(|| Failure::from_error(index, message));
+        let failure =
+            |index, message| (!self.ignores_failure).then(|| Failure::from_error(index, message));
         let abort = |message| Verdict {
             failures: failure(0, message).into_iter().collect(),
             audit_annotations: Vec::new(),
@@ -207,7 +226,9 @@ impl Policy {
                 Ok(value) => {
                     let value = value.text().trim();
                     let value = &value[..value.floor_char_boundary(MAX_ANNOTATION_BYTES)];
-                    verdict.audit_annotations.push(Ok((key.clone(), value.to_owned())));
+                    verdict
+                        .audit_annotations
+                        .push(Ok((key.clone(), value.to_owned())));
                 }
                 Err(_) if self.ignores_failure => {}
                 Err(message) => verdict.audit_annotations.push(Err(message)),
@@ -231,7 +252,10 @@ impl Policy {
     ) -> Evaluated<Value> {
         let (purpose, expression) = &self.mutations[index];
         let arena = Bump::new();
-        let change = self.compiler.start(&arena, inputs, session).eval(expression)?;
+        let change = self
+            .compiler
+            .start(&arena, inputs, session)
+            .eval(expression)?;
         let patched = change.and_then(|change| match purpose {
             Purpose::JsonPatch => patch::apply_if_tests_pass(inputs.object, &change)
                 .map(|patched| patched.unwrap_or_else(|| inputs.object.clone()))
@@ -294,7 +318,9 @@ impl Binding {
             param_ref: param_ref.is_object().then(|| ParamRef {
                 name: text(&param_ref["name"]),
                 namespace: text(&param_ref["namespace"]),
-                selector: param_ref.get("selector").and_then(|selector| LabelSelector::from_value(selector).ok()),
+                selector: param_ref
+                    .get("selector")
+                    .and_then(|selector| LabelSelector::from_value(selector).ok()),
                 is_required: param_ref["parameterNotFoundAction"] == "Deny",
             }),
             actions: spec["validationActions"].items().iter().map(text).collect(),
@@ -319,20 +345,34 @@ pub fn check_types(spec: &Value, scheme: &Scheme) -> Value {
         (None, None) => DeclType::any(),
     };
     let is_named = |resource: &ApiResource| {
-        spec["matchConstraints"]["resourceRules"].items().iter().any(|rule| {
-            let has = |list: &str, name: &str| rule[list].items().iter().any(|item| *item == name);
-            has("apiGroups", &resource.group) && has("apiVersions", &resource.version) && has("resources", &resource.plural)
-        })
+        spec["matchConstraints"]["resourceRules"]
+            .items()
+            .iter()
+            .any(|rule| {
+                let has =
+                    |list: &str, name: &str| rule[list].items().iter().any(|item| *item == name);
+                has("apiGroups", &resource.group)
+                    && has("apiVersions", &resource.version)
+                    && has("resources", &resource.plural)
+            })
     };
-    let params = spec["paramKind"].is_object().then(|| {
-        find_param_kind(scheme, &spec["paramKind"]).map_or_else(DeclType::any, decl_type)
-    });
+    let params = spec["paramKind"]
+        .is_object()
+        .then(|| find_param_kind(scheme, &spec["paramKind"]).map_or_else(DeclType::any, decl_type));
     let named = scheme.all().iter().filter(|resource| is_named(resource));
     let compilers: BTreeMap<_, _> = named
         .take(MAX_CHECKED_KINDS)
         .map(|resource| {
-            let compiler = Compiler::new(&decl_type(resource), params.clone(), &spec["variables"], true);
-            ((&resource.group, &resource.version, &resource.kind), compiler)
+            let compiler = Compiler::new(
+                &decl_type(resource),
+                params.clone(),
+                &spec["variables"],
+                true,
+            );
+            (
+                (&resource.group, &resource.version, &resource.kind),
+                compiler,
+            )
         })
         .collect();
     let mut warnings = Vec::new();
@@ -341,11 +381,13 @@ pub fn check_types(spec: &Value, scheme: &Scheme) -> Value {
             let Some(source) = validation[field].as_str() else {
                 continue;
             };
-            let errors = compilers.iter().filter_map(|((group, version, kind), compiler)| {
-                let error = compiler.0.compile(source, false, &[]).err()?;
-                let error = error.trim_start_matches("compilation failed: ");
-                Some(format!("{group}/{version}, Kind={kind}: {error}\n"))
-            });
+            let errors = compilers
+                .iter()
+                .filter_map(|((group, version, kind), compiler)| {
+                    let error = compiler.0.compile(source, false, &[]).err()?;
+                    let error = error.trim_start_matches("compilation failed: ");
+                    Some(format!("{group}/{version}, Kind={kind}: {error}\n"))
+                });
             let errors: Vec<_> = errors.collect();
             if !errors.is_empty() {
                 let field = format!("spec.validations[{index}].{field}");

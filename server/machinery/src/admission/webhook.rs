@@ -80,7 +80,11 @@ impl Webhook {
                 }),
             }
         };
-        configuration["webhooks"].items().iter().map(parse).collect()
+        configuration["webhooks"]
+            .items()
+            .iter()
+            .map(parse)
+            .collect()
     }
 
     /// Returns whether there are match conditions.
@@ -114,11 +118,17 @@ impl Webhook {
         let response = &review["response"];
         let is_allowed = response["allowed"] == true;
         let patch = match response["patch"].text() {
-            encoded if is_allowed && self.is_mutating && !encoded.is_empty() => decode_patch(encoded)
-                .map_err(|error| format!("received undecodable patch in webhook response: {error}"))?,
+            encoded if is_allowed && self.is_mutating && !encoded.is_empty() => {
+                decode_patch(encoded).map_err(|error| {
+                    format!("received undecodable patch in webhook response: {error}")
+                })?
+            }
             _ => Value::Null,
         };
-        let annotations = response["auditAnnotations"].as_object().into_iter().flatten();
+        let annotations = response["auditAnnotations"]
+            .as_object()
+            .into_iter()
+            .flatten();
         let warnings = response["warnings"].items().iter();
         Ok(Response {
             denial: (!is_allowed).then(|| self.denial(&response["status"])),
@@ -165,9 +175,14 @@ impl Webhook {
             ("", "") => format!("{prefix} without explanation"),
             ("", explanation) | (explanation, _) => format!("{prefix}: {explanation}"),
         };
-        let code = status["code"].as_i64().and_then(|code| u16::try_from(code).ok());
-        let code = code.filter(|code| (400..1000).contains(code)).unwrap_or(400);
-        let mut error = Status::new(Reason::Forbidden, message).sent_as(code, status["reason"].text());
+        let code = status["code"]
+            .as_i64()
+            .and_then(|code| u16::try_from(code).ok());
+        let code = code
+            .filter(|code| (400..1000).contains(code))
+            .unwrap_or(400);
+        let mut error =
+            Status::new(Reason::Forbidden, message).sent_as(code, status["reason"].text());
         let (details, text) = (&status["details"], |value: &Value| value.text().to_owned());
         error.details.object_ref = Some(ObjectRef {
             group: text(&details["group"]),
@@ -186,7 +201,12 @@ impl Webhook {
     }
 
     /// Applies the patch of a response. The result is not defaulted.
-    pub fn apply_patch(&self, kind: &ApiResource, object: &Value, patch: &Value) -> Result<Value, Status> {
+    pub fn apply_patch(
+        &self,
+        kind: &ApiResource,
+        object: &Value,
+        patch: &Value,
+    ) -> Result<Value, Status> {
         if object.is_null() {
             return Err(Status::internal_error(&format!(
                 "admission webhook {:?} attempted to modify the object, which is not supported for this operation",
@@ -195,10 +215,14 @@ impl Webhook {
         }
         let patched = patch::apply(PatchType::Json, object, patch, Models::builtin(), None);
         let patched = patched.map_err(|_| "an operation does not apply to the object".to_owned());
-        patched.and_then(|patched| decode_patched(kind, patched)).map_err(|message| {
-            let name = &self.name;
-            Status::internal_error(&format!("admission webhook {name:?} returned an invalid patch: {message}"))
-        })
+        patched
+            .and_then(|patched| decode_patched(kind, patched))
+            .map_err(|message| {
+                let name = &self.name;
+                Status::internal_error(&format!(
+                    "admission webhook {name:?} returned an invalid patch: {message}"
+                ))
+            })
     }
 }
 
@@ -206,11 +230,15 @@ const REVIEW_V1: &str = "admission.k8s.io/v1";
 
 /// Returns null for a patch without operations.
 fn decode_patch(encoded: &str) -> Result<Value, String> {
-    let json = STANDARD.decode(encoded).map_err(|error| error.to_string())?;
+    let json = STANDARD
+        .decode(encoded)
+        .map_err(|error| error.to_string())?;
     match serde_json::from_slice(&json).map_err(|error| error.to_string())? {
         Value::Null => Ok(Value::Null),
         Value::Array(operations) if operations.is_empty() => Ok(Value::Null),
-        Value::Array(operations) if operations.iter().all(Value::is_object) => Ok(operations.into()),
+        Value::Array(operations) if operations.iter().all(Value::is_object) => {
+            Ok(operations.into())
+        }
         _ => Err("it is not a list of operations".to_owned()),
     }
 }

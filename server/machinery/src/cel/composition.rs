@@ -106,7 +106,8 @@ impl Composition {
         let mut meter = Meter::new(arena, work);
         meter.decisions = decisions;
         let declared = self.declarations[..self.input_count].iter().zip(inputs);
-        let scope = declared.map(|((_, decl_type), value)| Val::from_json(&meter, value, decl_type));
+        let scope =
+            declared.map(|((_, decl_type), value)| Val::from_json(&meter, value, decl_type));
         let scope = scope.collect();
         Evaluator(Interpreter::new(meter, scope, &self.variables))
     }
@@ -117,7 +118,11 @@ pub(crate) struct Evaluator<'a>(Interpreter<'a>);
 
 impl<'a> Evaluator<'a> {
     /// Evaluates an expression, and subtracts its cost from `budget`.
-    pub(crate) fn eval(&mut self, program: &'a Program, budget: &mut u64) -> Result<Value, EvalError> {
+    pub(crate) fn eval(
+        &mut self,
+        program: &'a Program,
+        budget: &mut u64,
+    ) -> Result<Value, EvalError> {
         let (result, cost) = self.0.run(&program.plan);
         *budget = budget.checked_sub(cost).ok_or(EvalError::OutOfBudget)?;
         result?.to_unstructured(&self.0.meter)

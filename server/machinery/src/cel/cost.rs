@@ -76,7 +76,10 @@ fn regex_cost(text: u64, pattern: u64) -> u64 {
 impl CostModel {
     /// Returns whether the formula also applies when the checker cannot narrow a call down to one overload.
     pub(super) fn applies_to_all_overloads(self) -> bool {
-        matches!(self, Self::Authorize | Self::Traverse | Self::Network { .. })
+        matches!(
+            self,
+            Self::Authorize | Self::Traverse | Self::Network { .. }
+        )
     }
 
     /// Evaluates the formulas that depend only on argument sizes. They are the same for estimated and actual cost.

@@ -272,7 +272,8 @@ impl<'a> Interpreter<'a> {
     /// Evaluates an expression. Also returns its cost, including that of the lazy variables that it computed.
     pub(super) fn run(&mut self, plan: &'a Op) -> (EvalResult<'a>, u64) {
         let result = self.visit(plan);
-        let cost = std::mem::take(&mut self.cost).saturating_add(std::mem::take(&mut self.lazy_cost));
+        let cost =
+            std::mem::take(&mut self.cost).saturating_add(std::mem::take(&mut self.lazy_cost));
         (result, cost)
     }
 
@@ -288,7 +289,9 @@ impl<'a> Interpreter<'a> {
                 _ if error.is_fatal() => error,
                 _ => format!("composited variable {name:?} fails to evaluate: {error}").into(),
             }),
-            Err(error) => Err(format!("composited variable {name:?} fails to compile: {error}").into()),
+            Err(error) => {
+                Err(format!("composited variable {name:?} fails to compile: {error}").into())
+            }
         };
         self.lazy_cost = self.lazy_cost.saturating_add(self.cost);
         (self.cost, self.deferred_cost) = (cost, deferred_cost);

@@ -87,7 +87,9 @@ pub struct Program {
 
 /// Parses an expression without checking its names or types.
 pub(crate) fn check_syntax(source: &str) -> Result<(), String> {
-    parser::parse(source).map(drop).map_err(|issue| ast::format_issues(source, vec![issue]))
+    parser::parse(source)
+        .map(drop)
+        .map_err(|issue| ast::format_issues(source, vec![issue]))
 }
 
 impl Program {

@@ -305,7 +305,11 @@ impl<'t> Parser<'t> {
             has_more = self.eat(",");
         }
         self.require("}")?;
-        Ok(Expr::new(offset, Node::Struct(type_name, optional), children))
+        Ok(Expr::new(
+            offset,
+            Node::Struct(type_name, optional),
+            children,
+        ))
     }
 
     /// Parses a list or map literal.

@@ -440,7 +440,9 @@ impl Status {
                     ("field", &cause.field),
                 ];
                 let fields = fields.into_iter().filter(|(_, text)| !text.is_empty());
-                fields.map(|(name, text)| (name, text.as_str())).collect::<Value>()
+                fields
+                    .map(|(name, text)| (name, text.as_str()))
+                    .collect::<Value>()
             };
             details["causes"] = self.details.causes.iter().map(cause).collect();
         }

@@ -190,8 +190,10 @@ impl ApiResource {
         let plural = format!("{}s", kind.to_lowercase());
         Self {
             schema: Models::builtin().by_gvk(group, "v1", kind),
-            ..serde_saphyr::from_str(&format!("{{group: {group}, kind: {kind}, plural: {plural}}}"))
-                .expect("the literal is a valid resource")
+            ..serde_saphyr::from_str(&format!(
+                "{{group: {group}, kind: {kind}, plural: {plural}}}"
+            ))
+            .expect("the literal is a valid resource")
         }
     }
 

@@ -14,17 +14,28 @@ const MAX_VALUE_EXPRESSION_BYTES: usize = 5 * 1024;
 /// The maximum number of variables of a policy. Every expression is compiled with all of them.
 pub(crate) const MAX_VARIABLES: usize = 500;
 
-pub(super) fn check_validating_policy(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
+pub(super) fn check_validating_policy(
+    new: &Field<'_>,
+    _: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
     let spec = new.at("spec");
     check_policy(&spec, &OPERATIONS, errs);
     let (validations, annotations) = (spec.at("validations"), spec.at("auditAnnotations"));
     if validations.is_empty() && annotations.is_empty() {
         for list in [&validations, &annotations] {
-            errs.required(list, "validations or auditAnnotations must contain at least one item");
+            errs.required(
+                list,
+                "validations or auditAnnotations must contain at least one item",
+            );
         }
     }
     for validation in validations.items() {
-        require_text(&validation.at("expression"), "expression is not specified", errs);
+        require_text(
+            &validation.at("expression"),
+            "expression is not specified",
+            errs,
+        );
         for field in ["messageExpression", "message"].map(|name| validation.at(name)) {
             if !field.is_empty() && field.as_str().trim().is_empty() {
                 errs.invalid(&field, "must be non-empty if specified");
@@ -34,10 +45,16 @@ pub(super) fn check_validating_policy(new: &Field<'_>, _: Option<&Field<'_>>, er
         if message.as_str().trim().contains(['\n', '\r']) {
             errs.invalid(&message, "must not contain line breaks");
         }
-        errs.check_enum(&validation.at("reason"), &["Forbidden", "Invalid", "RequestEntityTooLarge"]);
+        errs.check_enum(
+            &validation.at("reason"),
+            &["Forbidden", "Invalid", "RequestEntityTooLarge"],
+        );
     }
     if annotations.len() > MAX_AUDIT_ANNOTATIONS {
-        errs.invalid(&annotations, format!("must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations"));
+        errs.invalid(
+            &annotations,
+            format!("must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations"),
+        );
     }
     for annotation in annotations.items() {
         let (key, value) = (annotation.at("key"), annotation.at("valueExpression"));
@@ -47,7 +64,10 @@ pub(super) fn check_validating_policy(new: &Field<'_>, _: Option<&Field<'_>>, er
         }
         require_text(&value, "valueExpression is not specified", errs);
         if value.as_str().trim().len() > MAX_VALUE_EXPRESSION_BYTES {
-            errs.required(&value, &format!("must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length"));
+            errs.required(
+                &value,
+                &format!("must not exceed {MAX_VALUE_EXPRESSION_BYTES} bytes in length"),
+            );
         }
     }
     errs.check_unique(annotations.items().map(|annotation| annotation.at("key")));
@@ -72,15 +92,25 @@ pub(super) fn check_mutating_policy(new: &Field<'_>, _: Option<&Field<'_>>, errs
         .map(|field| mutation.at(field));
         match used.is_set() {
             true => require_text(&used.at("expression"), "", errs),
-            false => errs.required(&used, &format!("must be specified when patchType is {name}")),
+            false => errs.required(
+                &used,
+                &format!("must be specified when patchType is {name}"),
+            ),
         }
         if unused.is_set() {
-            errs.invalid(&unused, format!("must not be specified when patchType is {name}"));
+            errs.invalid(
+                &unused,
+                format!("must not be specified when patchType is {name}"),
+            );
         }
     }
 }
 
-pub(super) fn check_validating_binding(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mut ErrorList) {
+pub(super) fn check_validating_binding(
+    new: &Field<'_>,
+    _: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
     check_binding(&new.at("spec"), &OPERATIONS, errs);
     let actions = new.at("spec.validationActions");
     for action in actions.items() {
@@ -120,7 +150,11 @@ fn check_policy(spec: &Field<'_>, operations: &[&str], errs: &mut ErrorList) {
         if !name.as_str().trim().is_empty() && !is_identifier(name.as_str()) {
             errs.invalid(&name, "name is not a valid CEL identifier");
         }
-        require_text(&variable.at("expression"), "expression is not specified", errs);
+        require_text(
+            &variable.at("expression"),
+            "expression is not specified",
+            errs,
+        );
     }
 }
 
@@ -129,10 +163,20 @@ fn check_param_kind(param_kind: &Field<'_>, errs: &mut ErrorList) {
         return;
     }
     let (api_version, kind) = (param_kind.at("apiVersion"), param_kind.at("kind"));
-    let (group, version) = api_version.as_str().split_once('/').unwrap_or(("", api_version.as_str()));
-    let group_errors = if group.is_empty() { Vec::new() } else { names::subdomain(group) };
+    let (group, version) = api_version
+        .as_str()
+        .split_once('/')
+        .unwrap_or(("", api_version.as_str()));
+    let group_errors = if group.is_empty() {
+        Vec::new()
+    } else {
+        names::subdomain(group)
+    };
     for (field, errors) in [
-        (&api_version, [group_errors, names::service_label(version)].concat()),
+        (
+            &api_version,
+            [group_errors, names::service_label(version)].concat(),
+        ),
         (&kind, names::service_label(&kind.as_str().to_lowercase())),
     ] {
         if field.is_empty() {
@@ -164,7 +208,10 @@ fn check_match_resources(criteria: &Field<'_>, operations: &[&str], errs: &mut E
     errs.check_enum(&criteria.at("matchPolicy"), &["Equivalent", "Exact"]);
     labels::check_selector(&criteria.at("namespaceSelector"), errs);
     labels::check_selector(&criteria.at("objectSelector"), errs);
-    for (list, operations) in [("resourceRules", operations), ("excludeResourceRules", &OPERATIONS)] {
+    for (list, operations) in [
+        ("resourceRules", operations),
+        ("excludeResourceRules", &OPERATIONS),
+    ] {
         for rule in criteria.at(list).items() {
             let resource_names = rule.at("resourceNames");
             for name in resource_names.items() {
@@ -184,5 +231,7 @@ fn require_text(field: &Field<'_>, detail: &str, errs: &mut ErrorList) {
 
 fn is_identifier(name: &str) -> bool {
     !name.starts_with(|first: char| first.is_ascii_digit())
-        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+        && name
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
 }

@@ -31,16 +31,23 @@ pub(super) fn check_restart_policy(spec: &Field<'_>, errs: &mut ErrorList) {
 }
 
 /// Parses a list of indexes such as `1,3-5`.
-pub(super) fn parse_indexes(text: &str, completions: i64) -> Result<Vec<RangeInclusive<i64>>, String> {
+pub(super) fn parse_indexes(
+    text: &str,
+    completions: i64,
+) -> Result<Vec<RangeInclusive<i64>>, String> {
     let parse = |index: &str| match index.parse::<i64>() {
         Ok(number) if number < completions && number >= 0 => Ok(number),
         Ok(number) if number >= 0 => Err(format!("too large index: {index:?}")),
-        _ => Err(format!("cannot convert string to integer for index: {index:?}")),
+        _ => Err(format!(
+            "cannot convert string to integer for index: {index:?}"
+        )),
     };
     let (mut intervals, mut previous) = (Vec::new(), -1);
     for interval in text.split(',').filter(|_| !text.is_empty()) {
         let mut next = |index: &str| match parse(index)? {
-            number if number <= previous => Err(format!("non-increasing order, previous: {previous}, current: {number}")),
+            number if number <= previous => Err(format!(
+                "non-increasing order, previous: {previous}, current: {number}"
+            )),
             number => {
                 previous = number;
                 Ok(number)
@@ -56,24 +63,42 @@ pub(super) fn parse_indexes(text: &str, completions: i64) -> Result<Vec<RangeInc
 
 /// Checks the fields of an indexed job against its number of completions.
 pub(super) fn check_indexes(spec: &Field<'_>, errs: &mut ErrorList) {
-    let Some(completions) = spec.at("completions").as_i64() else { return };
+    let Some(completions) = spec.at("completions").as_i64() else {
+        return;
+    };
     let max_failed = spec.at("maxFailedIndexes");
     if max_failed.as_i64() > Some(completions) {
         errs.invalid(&max_failed, "must be less than or equal to completions");
     }
     if completions > MANY_COMPLETIONS && spec.at("backoffLimitPerIndex").is_set() {
         if !max_failed.is_set() {
-            errs.required(&max_failed, &format!("must be specified when completions is above {MANY_COMPLETIONS}"));
+            errs.required(
+                &max_failed,
+                &format!("must be specified when completions is above {MANY_COMPLETIONS}"),
+            );
         }
-        for field in [spec.at("parallelism"), max_failed].iter().filter(|field| field.as_i64() > Some(MAX_WITH_MANY_COMPLETIONS)) {
-            let condition = format!("completions are above {MANY_COMPLETIONS} and used with backoff limit per index");
-            errs.invalid(field, format!("must be less than or equal to {MAX_WITH_MANY_COMPLETIONS} when {condition}"));
+        for field in [spec.at("parallelism"), max_failed]
+            .iter()
+            .filter(|field| field.as_i64() > Some(MAX_WITH_MANY_COMPLETIONS))
+        {
+            let condition = format!(
+                "completions are above {MANY_COMPLETIONS} and used with backoff limit per index"
+            );
+            errs.invalid(
+                field,
+                format!(
+                    "must be less than or equal to {MAX_WITH_MANY_COMPLETIONS} when {condition}"
+                ),
+            );
         }
     }
     for rule in spec.at("successPolicy.rules").items() {
         let (indexes, count) = (rule.at("succeededIndexes"), rule.at("succeededCount"));
         let total: i64 = match parse_indexes(indexes.as_str(), completions) {
-            Ok(intervals) => intervals.iter().map(|interval| interval.end() - interval.start() + 1).sum(),
+            Ok(intervals) => intervals
+                .iter()
+                .map(|interval| interval.end() - interval.start() + 1)
+                .sum(),
             Err(error) => {
                 errs.invalid(&indexes, format!("error parsing succeededIndexes: {error}"));
                 0
@@ -90,16 +115,29 @@ pub(super) fn check_indexes(spec: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks the rules of a pod failure policy against the rest of the job.
 pub(super) fn check_pod_failure_policy(spec: &Field<'_>, errs: &mut ErrorList) {
-    let containers: HashSet<&str> = super::container::all(&spec.at("template.spec")).map(|container| container.at("name").as_str()).collect();
+    let containers: HashSet<&str> = super::container::all(&spec.at("template.spec"))
+        .map(|container| container.at("name").as_str())
+        .collect();
     for rule in spec.at("podFailurePolicy.rules").items() {
         if rule.value["action"] == "FailIndex" && !spec.at("backoffLimitPerIndex").is_set() {
-            errs.invalid(&rule.at("action"), "requires the backoffLimitPerIndex to be set");
+            errs.invalid(
+                &rule.at("action"),
+                "requires the backoffLimitPerIndex to be set",
+            );
         }
-        let (container, values) = (rule.at("onExitCodes.containerName"), rule.at("onExitCodes.values"));
+        let (container, values) = (
+            rule.at("onExitCodes.containerName"),
+            rule.at("onExitCodes.values"),
+        );
         if container.is_set() && !containers.contains(container.as_str()) {
-            errs.invalid(&container, "must be one of the container or initContainer names in the pod template");
+            errs.invalid(
+                &container,
+                "must be one of the container or initContainer names in the pod template",
+            );
         }
-        for zero in values.items().filter(|code| code.as_i64() == Some(0) && rule.value["onExitCodes"]["operator"] == "In") {
+        for zero in values.items().filter(|code| {
+            code.as_i64() == Some(0) && rule.value["onExitCodes"]["operator"] == "In"
+        }) {
             errs.invalid(&zero, "must not be 0 for the In operator");
         }
         if !values.items().map(|code| code.as_i64()).is_sorted() {
@@ -110,7 +148,11 @@ pub(super) fn check_pod_failure_policy(spec: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks that the generated selector and labels of a new job have not been replaced, so that it owns only its own pods.
 fn check_generated_selector(job: &Field<'_>, errs: &mut ErrorList) {
-    let (name, uid, selector) = (job.at("metadata.name").as_str(), job.at("metadata.uid").as_str(), job.at("spec.selector"));
+    let (name, uid, selector) = (
+        job.at("metadata.name").as_str(),
+        job.at("metadata.uid").as_str(),
+        job.at("spec.selector"),
+    );
     if job.at("spec.manualSelector").is_true() || uid.is_empty() {
         return;
     }
@@ -128,14 +170,23 @@ fn check_generated_selector(job: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks the names of a job's pods, and updates to its `completions` and template.
 pub(super) fn check_job(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
-    if let Some(completions @ 1..) = new.at("spec.completions").as_i64().filter(|_| new.value["spec"]["completionMode"] == "Indexed") {
+    if let Some(completions @ 1..) = new
+        .at("spec.completions")
+        .as_i64()
+        .filter(|_| new.value["spec"]["completionMode"] == "Indexed")
+    {
         let name = new.at("metadata.name");
         let hostname = format!("{}-{}", name.as_str(), completions - 1);
         if !names::label(&hostname).is_empty() {
-            errs.invalid_str(&name, format!("will not able to create pod with invalid DNS label: {hostname}"));
+            errs.invalid_str(
+                &name,
+                format!("will not able to create pod with invalid DNS label: {hostname}"),
+            );
         }
     }
-    let Some(old) = old else { return check_generated_selector(new, errs) };
+    let Some(old) = old else {
+        return check_generated_selector(new, errs);
+    };
     let (spec, before) = (new.at("spec"), old.at("spec"));
     let (completions, parallelism) = (spec.at("completions"), spec.at("parallelism"));
     if !semantic_eq(completions.value, before.at("completions").value) {
@@ -151,7 +202,9 @@ pub(super) fn check_job(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut Err
     }
     let status = old.at("status");
     let has_stopped = !status.at("startTime").is_set() || status.has_condition("Suspended", "True");
-    let is_suspended = before.at("suspend").is_true() && has_stopped && status.at("active").as_i64().unwrap_or_default() == 0;
+    let is_suspended = before.at("suspend").is_true()
+        && has_stopped
+        && status.at("active").as_i64().unwrap_or_default() == 0;
     let immutable_part = |spec: &Field<'_>| {
         let mut template = spec.at("template").value.clone();
         if is_suspended {

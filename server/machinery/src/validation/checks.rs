@@ -1,5 +1,6 @@
 //! Maps the check names in `data/rules/` to functions.
 
+use super::admission_policy;
 use super::batch;
 use super::certificates;
 use super::cluster;
@@ -45,7 +46,12 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "path" => |field, errs| errs.check_name(field, NameRule::Path),
         "host" => |field, errs| errs.invalid_each(field, names::subdomain(field.as_str())),
         "hostLabel" => |field, errs| errs.invalid_each(field, names::label(field.as_str())),
-        "namePrefix" => |field, errs| errs.invalid_each(field, names::generate_name_errors(NameRule::Subdomain, field.as_str())),
+        "namePrefix" => |field, errs| {
+            errs.invalid_each(
+                field,
+                names::generate_name_errors(NameRule::Subdomain, field.as_str()),
+            )
+        },
         "labelValue" => |field, errs| errs.invalid_each(field, names::label_value(field.as_str())),
         "domainPath" => network::check_domain_path,
         "notAnIp" => network::check_not_ip,
@@ -53,7 +59,9 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "driverName" => storage::check_driver_name,
         "nonNegativeQuantity" => resources::check_non_negative,
         "positiveQuantity" => resources::check_positive,
-        "containerResourceName" => |field, errs| resources::check_name(field, field.as_str(), Context::Container, errs),
+        "containerResourceName" => {
+            |field, errs| resources::check_name(field, field.as_str(), Context::Container, errs)
+        }
         "extendedResourceName" => resources::check_extended_name,
         "finalizer" => metadata::check_finalizer,
         "qualified" => |field, errs| errs.invalid_each(field, names::qualified(field.as_str())),
@@ -97,7 +105,9 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "requiredPort" => container::check_required_port,
         "envVarSource" => container::check_sources,
         "envFieldRef" => |field, errs| container::check_field(field, &container::ENV_FIELDS, errs),
-        "volumeFieldRef" => |field, errs| container::check_field(field, &container::VOLUME_FIELDS, errs),
+        "volumeFieldRef" => {
+            |field, errs| container::check_field(field, &container::VOLUME_FIELDS, errs)
+        }
         "resourceFieldRef" => container::check_resource,
         "projectedPaths" => volume::check_projected_paths,
         "flexOptions" => volume::check_flex_options,
@@ -123,7 +133,13 @@ pub(super) fn check(name: &str) -> Option<Check> {
         "rollingDaemonSet" => workload::check_rolling_daemon_set,
         "rollingStatefulSet" => workload::check_rolling_stateful_set,
         "maxReplicas" => workload::check_max_replicas,
-        "scaleTarget" => |field, errs| workload::check_reference(field, field.at("kind").as_str() == "ReplicationController", errs),
+        "scaleTarget" => |field, errs| {
+            workload::check_reference(
+                field,
+                field.at("kind").as_str() == "ReplicationController",
+                errs,
+            )
+        },
         "describedObject" => |field, errs| workload::check_reference(field, true, errs),
         "scaleToZero" => workload::check_scale_to_zero,
         "statefulSetTemplate" => workload::check_stateful_set_template,

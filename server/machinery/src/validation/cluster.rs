@@ -44,7 +44,11 @@ pub(super) fn check_node(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut Er
             errs.duplicate(&address);
         }
     }
-    errs.forbid_change(&new.at("spec.externalID"), &old.at("spec.externalID"), "may not be updated");
+    errs.forbid_change(
+        &new.at("spec.externalID"),
+        &old.at("spec.externalID"),
+        "may not be updated",
+    );
     for (field, displayed) in [("podCIDRs", "podCIDR"), ("providerID", "providerID")] {
         let (now, before) = (new.at("spec").at(field), old.at("spec").at(field));
         if !before.is_empty() {
@@ -65,7 +69,11 @@ pub(super) fn check_declared_features(features: &Field<'_>, errs: &mut ErrorList
 }
 
 /// Checks that the outcome and the resourceVersion of a migration are final.
-pub(super) fn check_migration_status(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
+pub(super) fn check_migration_status(
+    new: &Field<'_>,
+    old: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
     let Some(old) = old else { return };
     let (status, before) = (new.at("status"), old.at("status"));
     if !before.at("resourceVersion").is_empty() {
@@ -73,11 +81,17 @@ pub(super) fn check_migration_status(new: &Field<'_>, old: Option<&Field<'_>>, e
     }
     let conditions = status.at("conditions");
     if status.has_condition("Succeeded", "True") && status.has_condition("Failed", "True") {
-        errs.invalid(&conditions, "Both success and failed conditions cannot be true at the same time");
+        errs.invalid(
+            &conditions,
+            "Both success and failed conditions cannot be true at the same time",
+        );
     }
     for (kind, name) in [("Succeeded", "Success"), ("Failed", "Failed")] {
         if before.has_condition(kind, "True") && !status.has_condition(kind, "True") {
-            errs.invalid(&conditions, format!("{name} condition cannot be set to false once it is true"));
+            errs.invalid(
+                &conditions,
+                format!("{name} condition cannot be set to false once it is true"),
+            );
         }
     }
 }
@@ -314,7 +328,10 @@ fn check_order(limit: &Field<'_>, key: &str, errs: &mut ErrorList) {
         && limit != request
         && !resources::may_be_overcommitted(key)
     {
-        errs.invalid(&entry("defaultRequest"), format!("default value {limit} must equal to defaultRequest value {request} in {key}"));
+        errs.invalid(
+            &entry("defaultRequest"),
+            format!("default value {limit} must equal to defaultRequest value {request} in {key}"),
+        );
     }
     let ratio = entry("maxLimitRequestRatio");
     let Ok(max) = Quantity::from_value(ratio.value) else {

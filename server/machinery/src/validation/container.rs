@@ -24,10 +24,18 @@ pub(super) const ENV_FIELDS: [&str; 9] = [
 ];
 
 /// The pod fields that the downward API exposes to volumes.
-pub(super) const VOLUME_FIELDS: [&str; 5] = ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
+pub(super) const VOLUME_FIELDS: [&str; 5] = [
+    "metadata.annotations",
+    "metadata.labels",
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+];
 
 /// The divisors of resources that are counted in bytes.
-const BYTE_DIVISORS: [&str; 13] = ["1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei"];
+const BYTE_DIVISORS: [&str; 13] = [
+    "1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "1Pi", "1Ei",
+];
 
 /// The container resources that the downward API exposes to environment variables.
 const RESOURCES: [&str; 6] = [
@@ -66,7 +74,10 @@ pub(super) struct PodContext<'a> {
 
 /// Iterates over the init containers, containers and ephemeral containers of a pod.
 pub(super) fn all<'a>(spec: &Field<'a>) -> impl Iterator<Item = Field<'a>> + use<'a> {
-    ["initContainers", "containers", "ephemeralContainers"].map(|list| spec.at(list).items()).into_iter().flatten()
+    ["initContainers", "containers", "ephemeralContainers"]
+        .map(|list| spec.at(list).items())
+        .into_iter()
+        .flatten()
 }
 
 /// Checks the containers, init containers and ephemeral containers of a pod.
@@ -94,9 +105,16 @@ pub(super) fn check_all(spec: &Field<'_>, pod: &PodContext<'_>, errs: &mut Error
             check_lifecycle_and_probes(&container, pod, errs);
             continue;
         }
-        for policy in container.at("resizePolicy").items().map(|item| item.at("restartPolicy")) {
+        for policy in container
+            .at("resizePolicy")
+            .items()
+            .map(|item| item.at("restartPolicy"))
+        {
             if policy.as_str() == "RestartContainer" {
-                errs.invalid(&policy, "must not be set to 'RestartContainer' for non-sidecar initContainers");
+                errs.invalid(
+                    &policy,
+                    "must not be set to 'RestartContainer' for non-sidecar initContainers",
+                );
             }
         }
         for field in LIFECYCLE_FIELDS.iter().map(|field| container.at(field)) {
@@ -136,8 +154,15 @@ fn check_common(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorLis
     resources::check_requirements(&resources, Context::Container, errs);
     check_claims(&resources.at("claims"), pod, errs);
     let resize_policies = container.at("resizePolicy");
-    if pod.restart_policy == "Never" && resize_policies.items().any(|policy| policy.at("restartPolicy").as_str() != "NotRequired") {
-        errs.invalid(&resize_policies, "must be 'NotRequired' when pod `restartPolicy` is 'Never'");
+    if pod.restart_policy == "Never"
+        && resize_policies
+            .items()
+            .any(|policy| policy.at("restartPolicy").as_str() != "NotRequired")
+    {
+        errs.invalid(
+            &resize_policies,
+            "must be 'NotRequired' when pod `restartPolicy` is 'Never'",
+        );
     }
 }
 
@@ -151,7 +176,8 @@ fn check_claims(claims: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) 
             continue;
         }
         errs.check_name(&request, NameRule::Label);
-        let overlaps = !names.insert(name.as_str()) && (request.is_empty() || requests.contains(&(name.as_str(), "")));
+        let overlaps = !names.insert(name.as_str())
+            && (request.is_empty() || requests.contains(&(name.as_str(), "")));
         if !requests.insert((name.as_str(), request.as_str())) || overlaps {
             errs.duplicate(&name);
         }
@@ -162,7 +188,11 @@ fn check_claims(claims: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) 
 }
 
 fn check_env_files(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorList) {
-    for variable in container.at("env").items().filter(|variable| variable.value["valueFrom"]["fileKeyRef"].is_object()) {
+    for variable in container
+        .at("env")
+        .items()
+        .filter(|variable| variable.value["valueFrom"]["fileKeyRef"].is_object())
+    {
         let volume = variable.at("valueFrom.fileKeyRef.volumeName");
         if !pod.volume_names.contains(volume.as_str()) {
             errs.not_found(&volume, "");
@@ -240,7 +270,10 @@ pub(super) fn check_field(reference: &Field<'_>, supported: &[&str], errs: &mut 
     };
     let version = reference.at("apiVersion").as_str();
     if !matches!(version, "" | "v1") {
-        errs.invalid_str(&path, format!("error converting fieldPath: unsupported pod version: {version}"));
+        errs.invalid_str(
+            &path,
+            format!("error converting fieldPath: unsupported pod version: {version}"),
+        );
     } else if let Some(key) = key("metadata.annotations['") {
         errs.invalid_each(reference, names::qualified(&key.to_lowercase()));
     } else if let Some(key) = key("metadata.labels['") {
@@ -264,8 +297,14 @@ pub(super) fn check_resource(reference: &Field<'_>, errs: &mut ErrorList) {
         "cpu" => (&["1m", "1"][..], "1m and 1".to_owned()),
         _ => (&BYTE_DIVISORS[..], BYTE_DIVISORS.join(", ")),
     };
-    if Quantity::from_value(divisor.value).is_ok_and(|divisor| !divisor.is_zero() && !supported.contains(&divisor.to_string().as_str())) {
-        errs.invalid_value(&divisor, resource.value.clone(), format!("only divisor's values {listed} are supported with the {name} resource"));
+    if Quantity::from_value(divisor.value).is_ok_and(|divisor| {
+        !divisor.is_zero() && !supported.contains(&divisor.to_string().as_str())
+    }) {
+        errs.invalid_value(
+            &divisor,
+            resource.value.clone(),
+            format!("only divisor's values {listed} are supported with the {name} resource"),
+        );
     }
 }
 
@@ -308,8 +347,13 @@ fn check_mounts(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorLis
         let kinds = ["Bidirectional", "HostToContainer", "None"];
         let (propagation, recursive) = (field("mountPropagation"), field("recursiveReadOnly"));
         errs.check_enum(&propagation, &kinds);
-        if propagation.as_str() == "Bidirectional" && !container.at("securityContext.privileged").is_true() {
-            errs.forbidden(&propagation, "Bidirectional mount propagation is available only to privileged containers");
+        if propagation.as_str() == "Bidirectional"
+            && !container.at("securityContext.privileged").is_true()
+        {
+            errs.forbidden(
+                &propagation,
+                "Bidirectional mount propagation is available only to privileged containers",
+            );
         }
         errs.check_enum(&recursive, &["Disabled", "Enabled", "IfPossible"]);
         if matches!(recursive.as_str(), "Enabled" | "IfPossible") {
@@ -317,7 +361,10 @@ fn check_mounts(container: &Field<'_>, pod: &PodContext<'_>, errs: &mut ErrorLis
                 errs.forbidden(&recursive, "may only be specified when readOnly is true");
             }
             if propagation.is_set() && propagation.as_str() != "None" {
-                errs.forbidden(&recursive, "may only be specified when mountPropagation is None or not specified");
+                errs.forbidden(
+                    &recursive,
+                    "may only be specified when mountPropagation is None or not specified",
+                );
             }
         }
     }
@@ -328,11 +375,23 @@ fn check_device_overlap(container: &Field<'_>, errs: &mut ErrorList) {
     if container.value["volumeDevices"].is_null() {
         return;
     }
-    let (mounts, devices) = (("volumeMounts", "mountPath"), ("volumeDevices", "devicePath"));
+    let (mounts, devices) = (
+        ("volumeMounts", "mountPath"),
+        ("volumeDevices", "devicePath"),
+    );
     for ((list, path), (other, other_path)) in [(mounts, devices), (devices, mounts)] {
         for (name, other_name, what) in [("name", "name", ""), (path, other_path, " as a path")] {
-            let taken: HashSet<&str> = container.at(other).items().map(|item| item.at(other_name).as_str()).collect();
-            for field in container.at(list).items().map(|item| item.at(name)).filter(|field| taken.contains(field.as_str())) {
+            let taken: HashSet<&str> = container
+                .at(other)
+                .items()
+                .map(|item| item.at(other_name).as_str())
+                .collect();
+            for field in container
+                .at(list)
+                .items()
+                .map(|item| item.at(name))
+                .filter(|field| taken.contains(field.as_str()))
+            {
                 errs.invalid_str(&field, format!("must not already exist{what} in {other}"));
             }
         }

@@ -55,8 +55,13 @@ impl ErrorList {
 
     /// Removes the errors that are also in `other`.
     pub(super) fn remove_all(&mut self, other: Self) {
-        let other: HashSet<_> = other.errors.iter().map(|error| (error.field.clone(), error.body())).collect();
-        self.errors.retain(|error| !other.contains(&(error.field.clone(), error.body())));
+        let other: HashSet<_> = other
+            .errors
+            .iter()
+            .map(|error| (error.field.clone(), error.body()))
+            .collect();
+        self.errors
+            .retain(|error| !other.contains(&(error.field.clone(), error.body())));
     }
 
     /// Appends the errors of `other`, sorted by message.

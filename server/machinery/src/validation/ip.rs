@@ -49,8 +49,15 @@ pub(super) fn check_pair(list: &Field<'_>, errs: &mut ErrorList) {
         [] | [_] => {}
         [first, second] if is_v6(first) != is_v6(second) => {}
         items => {
-            let what = if items[0].text().contains('/') { "CIDR" } else { "IP" };
-            errs.invalid(list, format!("may specify no more than one {what} for each IP family"));
+            let what = if items[0].text().contains('/') {
+                "CIDR"
+            } else {
+                "IP"
+            };
+            errs.invalid(
+                list,
+                format!("may specify no more than one {what} for each IP family"),
+            );
         }
     }
 }
@@ -62,7 +69,9 @@ pub(super) fn is_address(input: &str) -> bool {
 
 /// Checks that a field is an IP address that is not unspecified, loopback or link-local.
 pub(super) fn check_non_special(field: &Field<'_>, errs: &mut ErrorList) {
-    let Some(address) = validate(field, errs) else { return };
+    let Some(address) = validate(field, errs) else {
+        return;
+    };
     let (is_link_local, is_link_local_multicast) = match address {
         IpAddr::V4(address) => (
             address.is_link_local(),
@@ -121,7 +130,9 @@ impl Cidr {
     }
 
     fn has_host_bits(self) -> bool {
-        self.left_aligned().checked_shl(self.bits.into()).is_some_and(|bits| bits != 0)
+        self.left_aligned()
+            .checked_shl(self.bits.into())
+            .is_some_and(|bits| bits != 0)
     }
 
     /// Returns whether `other` is a strict subset of this CIDR.
@@ -146,8 +157,12 @@ pub(super) fn validate_cidr(field: &Field<'_>, errs: &mut ErrorList) -> Option<C
     let range = Cidr::parse(field.as_str());
     match range {
         None => errs.invalid_str(field, INVALID_CIDR_MSG),
-        Some(range) if range.address.to_canonical() != range.address => errs.invalid_str(field, MAPPED_MSG),
-        Some(range) if range.has_host_bits() => errs.invalid_str(field, "must not have bits set beyond the prefix length"),
+        Some(range) if range.address.to_canonical() != range.address => {
+            errs.invalid_str(field, MAPPED_MSG)
+        }
+        Some(range) if range.has_host_bits() => {
+            errs.invalid_str(field, "must not have bits set beyond the prefix length")
+        }
         Some(_) => {}
     }
     range
@@ -164,7 +179,10 @@ pub(super) fn check_canonical_cidr(field: &Field<'_>, errs: &mut ErrorList) {
 pub(super) fn check_interface_address(field: &Field<'_>, errs: &mut ErrorList) {
     match Cidr::parse(field.as_str()) {
         Some(Cidr { address, bits }) => check_form(field, &format!("{address}/{bits}"), errs),
-        None => errs.invalid_str(field, "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)"),
+        None => errs.invalid_str(
+            field,
+            "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)",
+        ),
     }
 }
 

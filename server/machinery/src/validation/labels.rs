@@ -44,7 +44,11 @@ pub(super) fn check_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
 pub(super) fn check_user_annotations(annotations: &Field<'_>, errs: &mut ErrorList) {
     check_annotations(annotations, errs);
     for (key, _) in annotations.entries().filter(|(key, _)| !key.contains('/')) {
-        errs.invalid_value(annotations, json!(key), "must be a domain-prefixed key (such as \"acme.io/foo\")");
+        errs.invalid_value(
+            annotations,
+            json!(key),
+            "must be a domain-prefixed key (such as \"acme.io/foo\")",
+        );
     }
 }
 
@@ -53,10 +57,16 @@ pub(super) fn check_any_requirement(requirement: &Field<'_>, errs: &mut ErrorLis
     let (operator, values) = (requirement.at("operator"), requirement.at("values"));
     match operator.as_str() {
         "In" | "NotIn" if values.is_empty() => {
-            errs.required(&values, "must be specified when `operator` is 'In' or 'NotIn'");
+            errs.required(
+                &values,
+                "must be specified when `operator` is 'In' or 'NotIn'",
+            );
         }
         "Exists" | "DoesNotExist" if !values.is_empty() => {
-            errs.forbidden(&values, "may not be specified when `operator` is 'Exists' or 'DoesNotExist'");
+            errs.forbidden(
+                &values,
+                "may not be specified when `operator` is 'Exists' or 'DoesNotExist'",
+            );
         }
         _ => {}
     }

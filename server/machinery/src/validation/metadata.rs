@@ -70,7 +70,10 @@ pub(super) fn check_finalizer(finalizer: &Field<'_>, errs: &mut ErrorList) {
     let name = finalizer.as_str();
     errs.invalid_each(finalizer, names::qualified(name));
     if !name.contains('/') && !STANDARD_FINALIZERS.contains(&name) {
-        errs.invalid_str(finalizer, "name is neither a standard finalizer name nor is it fully qualified");
+        errs.invalid_str(
+            finalizer,
+            "name is neither a standard finalizer name nor is it fully qualified",
+        );
     }
 }
 

@@ -75,7 +75,11 @@ pub(crate) fn create_errors(resource: &ApiResource, object: &Value) -> ErrorList
 #[must_use]
 pub fn validate_review_attributes(review: &Value) -> Vec<FieldError> {
     let mut errs = ErrorList::default();
-    rules::check("authorization.k8s.io/SubjectAccessReview", &Field::root(review), &mut errs);
+    rules::check(
+        "authorization.k8s.io/SubjectAccessReview",
+        &Field::root(review),
+        &mut errs,
+    );
     errs.into_errors()
 }
 
@@ -118,7 +122,12 @@ pub(crate) fn update_errors(
     errs
 }
 
-fn all_update_errors(resource: &ApiResource, new: &Value, old: &Value, subresource: &str) -> ErrorList {
+fn all_update_errors(
+    resource: &ApiResource,
+    new: &Value,
+    old: &Value,
+    subresource: &str,
+) -> ErrorList {
     let mut errs = ErrorList::default();
     let (new, old) = (
         to_validated_version(resource, new),

@@ -25,10 +25,21 @@ pub(super) fn check_not_ip(host: &Field<'_>, errs: &mut ErrorList) {
 }
 
 /// Checks that a new Ingress does not name two different classes.
-pub(super) fn check_class_annotation(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
-    let (annotation, class) = (new.at("metadata.annotations").key("kubernetes.io/ingress.class"), new.at("spec.ingressClassName"));
+pub(super) fn check_class_annotation(
+    new: &Field<'_>,
+    old: Option<&Field<'_>>,
+    errs: &mut ErrorList,
+) {
+    let (annotation, class) = (
+        new.at("metadata.annotations")
+            .key("kubernetes.io/ingress.class"),
+        new.at("spec.ingressClassName"),
+    );
     if old.is_none() && annotation.is_set() && class.is_set() && annotation.value != class.value {
-        errs.invalid(&annotation.with_path("annotations.kubernetes.io/ingress.class"), "must match `ingressClassName` when both are specified");
+        errs.invalid(
+            &annotation.with_path("annotations.kubernetes.io/ingress.class"),
+            "must match `ingressClassName` when both are specified",
+        );
     }
 }
 
@@ -39,7 +50,11 @@ pub(super) fn check_ip_address(new: &Field<'_>, _: Option<&Field<'_>>, errs: &mu
 /// Checks that an update of a ServiceCIDR at most adds the second IP family.
 pub(super) fn check_service_cidr(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let ranges = new.at("spec.cidrs");
-    if old.is_some_and(|old| !ranges.strings().starts_with(&old.at("spec.cidrs").strings())) {
+    if old.is_some_and(|old| {
+        !ranges
+            .strings()
+            .starts_with(&old.at("spec.cidrs").strings())
+    }) {
         errs.invalid(&ranges, IMMUTABLE);
     }
 }

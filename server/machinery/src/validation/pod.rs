@@ -87,7 +87,10 @@ fn check_annotations(annotations: &Field<'_>, spec: &Field<'_>, errs: &mut Error
     for (key, value) in annotations.entries() {
         match key {
             MIRROR_POD_ANNOTATION if spec.at("nodeName").is_empty() => {
-                errs.invalid(&value, "must set spec.nodeName if mirror pod annotation is set");
+                errs.invalid(
+                    &value,
+                    "must set spec.nodeName if mirror pod annotation is set",
+                );
             }
             "controller.kubernetes.io/pod-deletion-cost" => {
                 let text = value.as_str();
@@ -96,7 +99,9 @@ fn check_annotations(annotations: &Field<'_>, spec: &Field<'_>, errs: &mut Error
                     errs.invalid(&value, "must be a 32bit integer");
                 }
             }
-            "scheduler.alpha.kubernetes.io/tolerations" => scheduling::check_toleration_annotation(&value, errs),
+            "scheduler.alpha.kubernetes.io/tolerations" => {
+                scheduling::check_toleration_annotation(&value, errs)
+            }
             _ => {}
         }
     }
@@ -314,8 +319,13 @@ pub(super) fn check_searches(searches: &Field<'_>, errs: &mut ErrorList) {
     for search in searches.items().filter(|search| search.as_str() != ".") {
         // A label may start with an underscore, and contain more of them.
         let domain = search.as_str().strip_suffix('.').unwrap_or(search.as_str());
-        let labels = domain.split('.').map(|label| label.strip_prefix('_').unwrap_or(label).replace('_', "-"));
-        errs.invalid_each(&search, names::subdomain(&labels.collect::<Vec<_>>().join(".")));
+        let labels = domain
+            .split('.')
+            .map(|label| label.strip_prefix('_').unwrap_or(label).replace('_', "-"));
+        errs.invalid_each(
+            &search,
+            names::subdomain(&labels.collect::<Vec<_>>().join(".")),
+        );
     }
 }
 

@@ -112,7 +112,10 @@ fn check_resources(resources: &Field<'_>, errs: &mut ErrorList) {
         };
         for wildcard in [(resource, "*"), ("*", subresource)] {
             if wildcards.contains(&wildcard) {
-                let detail = format!("if '{}/{}' is present, must not specify {name}", wildcard.0, wildcard.1);
+                let detail = format!(
+                    "if '{}/{}' is present, must not specify {name}",
+                    wildcard.0, wildcard.1
+                );
                 errs.invalid(&item, detail);
             }
         }
@@ -120,10 +123,16 @@ fn check_resources(resources: &Field<'_>, errs: &mut ErrorList) {
     }
     let names = resources.strings();
     if names.len() > 1 && names.contains(&"*/*") {
-        errs.invalid(resources, "if '*/*' is present, must not specify other resources");
+        errs.invalid(
+            resources,
+            "if '*/*' is present, must not specify other resources",
+        );
     }
     if has_plain_resource && names.contains(&"*") {
-        errs.invalid(resources, "if '*' is present, must not specify other resources without subresources");
+        errs.invalid(
+            resources,
+            "if '*' is present, must not specify other resources without subresources",
+        );
     }
 }
 

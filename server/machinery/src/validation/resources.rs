@@ -106,7 +106,9 @@ pub(super) fn check_name(field: &Field<'_>, name: &str, context: Context, errs: 
         Context::Container if has_domain && !is_native(name) && name.starts_with("requests.") => {
             reject("doesn't follow extended resource name standard");
         }
-        Context::Quota if !has_domain && !is_standard_quota_resource(name) => reject("must be a standard resource for quota"),
+        Context::Quota if !has_domain && !is_standard_quota_resource(name) => {
+            reject("must be a standard resource for quota")
+        }
         Context::Pod if !list::is_pod_level_resource(name, Accounting::Allocated) => {
             errs.unsupported_value(field, json!(name), &["cpu", "hugepages-", "memory"]);
         }
@@ -117,7 +119,10 @@ pub(super) fn check_name(field: &Field<'_>, name: &str, context: Context, errs: 
 /// Checks the name of an extended resource.
 pub(super) fn check_extended_name(field: &Field<'_>, errs: &mut ErrorList) {
     let name = field.as_str();
-    if is_native(name) || name.starts_with("requests.") || !names::qualified(&format!("requests.{name}")).is_empty() {
+    if is_native(name)
+        || name.starts_with("requests.")
+        || !names::qualified(&format!("requests.{name}")).is_empty()
+    {
         errs.invalid_str(field, "must be a valid extended resource name");
     }
 }
@@ -135,7 +140,11 @@ pub(super) fn check_positive(field: &Field<'_>, errs: &mut ErrorList) {
 /// Checks the overhead of a pod like the limits of a container.
 pub(super) fn check_overhead(overhead: &Field<'_>, errs: &mut ErrorList) {
     let resources = json!({ "limits": overhead.value });
-    check_requirements(&Field::root(&resources).with_path(&overhead.path), Context::Container, errs);
+    check_requirements(
+        &Field::root(&resources).with_path(&overhead.path),
+        Context::Container,
+        errs,
+    );
 }
 
 /// Checks the resources of a whole pod, which must cover those of its containers.
@@ -146,16 +155,28 @@ pub(super) fn check_pod_level(spec: &Field<'_>, errs: &mut ErrorList) {
     for kind in ["requests", "limits"] {
         for (name, total) in list::container_totals(spec.value, kind) {
             let field = resources.at(kind).key(&name);
-            if (kind == "requests" || is_huge_pages(&name)) && quantity(&field).is_some_and(|pod| pod < total) {
-                errs.invalid(&field, format!("must be greater than or equal to aggregate container {kind} of {total}"));
+            if (kind == "requests" || is_huge_pages(&name))
+                && quantity(&field).is_some_and(|pod| pod < total)
+            {
+                errs.invalid(
+                    &field,
+                    format!(
+                        "must be greater than or equal to aggregate container {kind} of {total}"
+                    ),
+                );
             }
         }
     }
     for (index, container) in spec.at("containers").items().enumerate() {
         for (name, limit) in container.at("resources.limits").entries() {
-            if let Some(max) = quantity(&resources.at("limits").key(name)).filter(|max| quantity(&limit).as_ref() > Some(max)) {
+            if let Some(max) = quantity(&resources.at("limits").key(name))
+                .filter(|max| quantity(&limit).as_ref() > Some(max))
+            {
                 let path = format!("{}.containers[{index}][{name}].limits", resources.path);
-                errs.invalid(&limit.with_path(path), format!("must be less than or equal to pod limits of {max}"));
+                errs.invalid(
+                    &limit.with_path(path),
+                    format!("must be less than or equal to pod limits of {max}"),
+                );
             }
         }
     }
@@ -163,12 +184,21 @@ pub(super) fn check_pod_level(spec: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks that an amount of huge pages is a whole number of pages.
 fn check_page_multiple(field: &Field<'_>, name: &str, errs: &mut ErrorList) {
-    let (Some(size), Ok(quantity)) = (name.strip_prefix("hugepages-"), Quantity::from_value(field.value)) else {
+    let (Some(size), Ok(quantity)) = (
+        name.strip_prefix("hugepages-"),
+        Quantity::from_value(field.value),
+    ) else {
         return;
     };
-    let size = size.parse::<Quantity>().ok().filter(|size| size.is_integer() && size.units() > 0);
+    let size = size
+        .parse::<Quantity>()
+        .ok()
+        .filter(|size| size.is_integer() && size.units() > 0);
     if size.is_none_or(|size| quantity.units() % size.units() != 0) {
-        errs.invalid(field, format!("{quantity} is not positive integer multiple of {name}"));
+        errs.invalid(
+            field,
+            format!("{quantity} is not positive integer multiple of {name}"),
+        );
     }
 }
 
@@ -241,9 +271,7 @@ pub(super) fn check_requirements(resources: &Field<'_>, context: Context, errs: 
         let mut all = limits.entries().chain(requests.entries());
         all.any(|(name, _)| predicate(name))
     };
-    if has(is_huge_pages)
-        && !has(|name| ["cpu", "memory"].contains(&name))
-    {
+    if has(is_huge_pages) && !has(|name| ["cpu", "memory"].contains(&name)) {
         errs.forbidden(resources, "HugePages require cpu or memory");
     }
 }

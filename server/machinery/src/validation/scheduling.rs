@@ -49,16 +49,25 @@ pub(super) fn check_taints(taints: &Field<'_>, errs: &mut ErrorList) {
 }
 
 /// Checks the JSON list in a deprecated annotation.
-fn check_annotation(annotation: &Field<'_>, errs: &mut ErrorList, check: fn(&Field<'_>, &mut ErrorList)) {
+fn check_annotation(
+    annotation: &Field<'_>,
+    errs: &mut ErrorList,
+    check: fn(&Field<'_>, &mut ErrorList),
+) {
     match serde_json::from_str::<Value>(annotation.as_str()) {
         _ if annotation.is_empty() => {}
-        Ok(list @ (Value::Array(_) | Value::Null)) => check(&Field::root(&list).with_path(&annotation.path), errs),
+        Ok(list @ (Value::Array(_) | Value::Null)) => {
+            check(&Field::root(&list).with_path(&annotation.path), errs)
+        }
         _ => errs.invalid(annotation, "must be a JSON list"),
     }
 }
 
 pub(super) fn check_toleration_annotation(annotation: &Field<'_>, errs: &mut ErrorList) {
-    check_annotation(annotation, errs, |list, errs| list.items().for_each(|item| rules::check("Toleration", &item, errs)));
+    check_annotation(annotation, errs, |list, errs| {
+        list.items()
+            .for_each(|item| rules::check("Toleration", &item, errs))
+    });
 }
 
 pub(super) fn check_taint_annotation(annotation: &Field<'_>, errs: &mut ErrorList) {
@@ -67,10 +76,18 @@ pub(super) fn check_taint_annotation(annotation: &Field<'_>, errs: &mut ErrorLis
 
 /// Checks the label keys whose values are merged into the selector of an affinity term or a spread constraint.
 pub(super) fn check_label_keys(term: &Field<'_>, errs: &mut ErrorList) {
-    let (selector, matched, mismatched) = (term.at("labelSelector"), term.at("matchLabelKeys"), term.at("mismatchLabelKeys"));
-    for keys in [&matched, &mismatched].into_iter().filter(|keys| !keys.is_empty()) {
+    let (selector, matched, mismatched) = (
+        term.at("labelSelector"),
+        term.at("matchLabelKeys"),
+        term.at("mismatchLabelKeys"),
+    );
+    for keys in [&matched, &mismatched]
+        .into_iter()
+        .filter(|keys| !keys.is_empty())
+    {
         if selector.is_set() {
-            keys.items().for_each(|key| labels::check_key(&key, key.as_str(), errs));
+            keys.items()
+                .for_each(|key| labels::check_key(&key, key.as_str(), errs));
         } else {
             errs.forbidden(keys, "must not be specified when labelSelector is not set");
         }
@@ -79,12 +96,22 @@ pub(super) fn check_label_keys(term: &Field<'_>, errs: &mut ErrorList) {
         return;
     }
     // Merging adds one requirement for a key, so that only a second use is a conflict.
-    let mut used: HashSet<&str> = selector.at("matchLabels").entries().map(|(key, _)| key).collect();
-    let expressions = selector.at("matchExpressions").items().map(|expression| expression.at("key").as_str());
+    let mut used: HashSet<&str> = selector
+        .at("matchLabels")
+        .entries()
+        .map(|(key, _)| key)
+        .collect();
+    let expressions = selector
+        .at("matchExpressions")
+        .items()
+        .map(|expression| expression.at("key").as_str());
     let repeated: HashSet<&str> = expressions.filter(|key| !used.insert(key)).collect();
     let mismatched = HashSet::from_iter(mismatched.strings());
     for key in matched.items() {
-        for (keys, other) in [(&repeated, "labelSelector"), (&mismatched, "mismatchLabelKeys")] {
+        for (keys, other) in [
+            (&repeated, "labelSelector"),
+            (&mismatched, "mismatchLabelKeys"),
+        ] {
             if keys.contains(key.as_str()) {
                 errs.invalid(&key, format!("exists in both matchLabelKeys and {other}"));
             }
@@ -133,7 +160,10 @@ fn check_term(term: &Field<'_>, are_values_labels: bool, errs: &mut ErrorList) {
             continue;
         }
         for value in values.items() {
-            errs.invalid_each(&value, names::name_errors(NameRule::Subdomain, value.as_str()));
+            errs.invalid_each(
+                &value,
+                names::name_errors(NameRule::Subdomain, value.as_str()),
+            );
         }
     }
 }

@@ -51,23 +51,36 @@ pub(super) fn check(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorLi
 
 fn check_annotations(annotations: &Field<'_>, spec: &Field<'_>, errs: &mut ErrorList) {
     const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
-    let (mode, hints) = (annotations.key("service.kubernetes.io/topology-mode"), annotations.key(HINTS));
+    let (mode, hints) = (
+        annotations.key("service.kubernetes.io/topology-mode"),
+        annotations.key(HINTS),
+    );
     if mode.is_set() && hints.is_set() && mode.value != hints.value {
-        errs.invalid(&mode, format!("must match annotations[{HINTS}] when both are specified"));
+        errs.invalid(
+            &mode,
+            format!("must match annotations[{HINTS}] when both are specified"),
+        );
     }
     let ranges = annotations.key("service.beta.kubernetes.io/load-balancer-source-ranges");
     if ranges.is_set() && spec.at("loadBalancerSourceRanges").is_empty() {
         if spec.at("type").as_str() != "LoadBalancer" {
             errs.forbidden(&ranges, "may only be used when `type` is 'LoadBalancer'");
         }
-        for range in ranges.as_str().split(',').filter(|_| !ranges.as_str().trim().is_empty()) {
+        for range in ranges
+            .as_str()
+            .split(',')
+            .filter(|_| !ranges.as_str().trim().is_empty())
+        {
             check_padded_cidr(range, &ranges.path, errs);
         }
     }
 }
 
 fn check_padded_cidr(range: &str, path: &str, errs: &mut ErrorList) {
-    ip::check_cidr(&Field::root(&Value::from(range.trim())).with_path(path), errs);
+    ip::check_cidr(
+        &Field::root(&Value::from(range.trim())).with_path(path),
+        errs,
+    );
 }
 
 fn check_external_name(spec: &Field<'_>, errs: &mut ErrorList) {
@@ -202,7 +215,10 @@ fn check_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
         let field = list.with_path(format!("{}[0]", list.path));
         errs.invalid_value(&field, displayed, "may not change once set");
     }
-    let (family, old_family) = (new.at("ipFamilies").items().next(), old.at("ipFamilies").items().next());
+    let (family, old_family) = (
+        new.at("ipFamilies").items().next(),
+        old.at("ipFamilies").items().next(),
+    );
     if let (Some(family), Some(old_family)) = (family, old_family)
         && now != "None"
         && family.value != old_family.value
@@ -210,7 +226,11 @@ fn check_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
         errs.invalid(&family, "may not change once set");
     }
     let (port, old_port) = (new.at("healthCheckNodePort"), old.at("healthCheckNodePort"));
-    if port.is_set() && old_port.is_set() && has_type(new, "LoadBalancer") && new.value["externalTrafficPolicy"] == "Local" {
+    if port.is_set()
+        && old_port.is_set()
+        && has_type(new, "LoadBalancer")
+        && new.value["externalTrafficPolicy"] == "Local"
+    {
         errs.forbid_change(&port, &old_port, "field is immutable");
     }
     let class = new.at("loadBalancerClass");
@@ -290,10 +310,16 @@ fn check_address(address: &Field<'_>, kind: &str, errs: &mut ErrorList) {
             ip::check_non_special(address, errs);
         }
         "FQDN" => {
-            let name = address.as_str().strip_suffix('.').unwrap_or(address.as_str());
+            let name = address
+                .as_str()
+                .strip_suffix('.')
+                .unwrap_or(address.as_str());
             errs.invalid_each(address, names::subdomain(name));
             if !name.contains('.') {
-                errs.invalid_str(address, "should be a domain with at least two segments separated by dots");
+                errs.invalid_str(
+                    address,
+                    "should be a domain with at least two segments separated by dots",
+                );
             } else if name.split('.').any(|label| label.len() > 63) {
                 errs.invalid_str(address, names::too_long(63));
             }

@@ -16,11 +16,20 @@ const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 /// The beta node labels, and those that replace them in the node affinity of a volume.
 const RENAMED_LABELS: [(&str, &str); 5] = [
-    ("failure-domain.beta.kubernetes.io/zone", "topology.kubernetes.io/zone"),
-    ("failure-domain.beta.kubernetes.io/region", "topology.kubernetes.io/region"),
+    (
+        "failure-domain.beta.kubernetes.io/zone",
+        "topology.kubernetes.io/zone",
+    ),
+    (
+        "failure-domain.beta.kubernetes.io/region",
+        "topology.kubernetes.io/region",
+    ),
     ("beta.kubernetes.io/os", "kubernetes.io/os"),
     ("beta.kubernetes.io/arch", "kubernetes.io/arch"),
-    ("beta.kubernetes.io/instance-type", "node.kubernetes.io/instance-type"),
+    (
+        "beta.kubernetes.io/instance-type",
+        "node.kubernetes.io/instance-type",
+    ),
 ];
 
 /// Checks access modes. Like upstream, reports errors on the list.
@@ -35,7 +44,9 @@ pub(super) fn check_modes(modes: &Field<'_>, errs: &mut ErrorList) {
         errs.check_enum(&mode.with_path(&modes.path), &supported);
     }
     let strings = modes.strings();
-    if strings.contains(&"ReadWriteOncePod") && strings.iter().any(|mode| supported[..3].contains(mode)) {
+    if strings.contains(&"ReadWriteOncePod")
+        && strings.iter().any(|mode| supported[..3].contains(mode))
+    {
         let detail = "may not use ReadWriteOncePod with other access modes";
         errs.forbidden(modes, detail);
     }
@@ -82,7 +93,11 @@ pub(super) fn check_recycled(path: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks what depends on the name of a PersistentVolume, or on its previous version.
 pub(super) fn check_volume(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
-    volume::check_iscsi_name(&new.at("metadata.name").with_path("spec.iscsi.targetPortal"), &new.at("spec.iscsi"), errs);
+    volume::check_iscsi_name(
+        &new.at("metadata.name").with_path("spec.iscsi.targetPortal"),
+        &new.at("spec.iscsi"),
+        errs,
+    );
     let Some(old) = old else { return };
     let (new, old) = (new.at("spec"), old.at("spec"));
     let only_sources = |spec: &Field<'_>| {
@@ -106,11 +121,19 @@ pub(super) fn check_volume(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut 
     errs.check_immutable(&mode, &old.at("volumeMode"));
     let with_current_labels = |spec: &Field<'_>| {
         let json = spec.at("nodeAffinity").value.to_string();
-        RENAMED_LABELS.iter().fold(json, |json, (beta, current)| json.replace(&format!("\"{beta}\""), &format!("\"{current}\"")))
+        RENAMED_LABELS.iter().fold(json, |json, (beta, current)| {
+            json.replace(&format!("\"{beta}\""), &format!("\"{current}\""))
+        })
     };
     let affinity = new.at("nodeAffinity").with_path("nodeAffinity");
-    if old.at("nodeAffinity").is_set() && !semantic_eq(affinity.value, old.at("nodeAffinity").value) && with_current_labels(&new) != with_current_labels(&old) {
-        errs.invalid(&affinity, format!("{IMMUTABLE}, except for updating from beta label to GA"));
+    if old.at("nodeAffinity").is_set()
+        && !semantic_eq(affinity.value, old.at("nodeAffinity").value)
+        && with_current_labels(&new) != with_current_labels(&old)
+    {
+        errs.invalid(
+            &affinity,
+            format!("{IMMUTABLE}, except for updating from beta label to GA"),
+        );
     }
     let class = new.at("volumeAttributesClassName");
     if !class.is_set() && old.at("volumeAttributesClassName").is_set() {
@@ -121,23 +144,39 @@ pub(super) fn check_volume(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut 
 /// Checks that the two data sources of a claim agree.
 pub(super) fn check_data_sources(spec: &Field<'_>, errs: &mut ErrorList) {
     let (source, reference) = (&spec.value["dataSource"], &spec.value["dataSourceRef"]);
-    if ["apiGroup", "kind", "name"].iter().any(|name| source[name] != reference[name]) {
+    if ["apiGroup", "kind", "name"]
+        .iter()
+        .any(|name| source[name] != reference[name])
+    {
         errs.invalid_value(spec, json!("dataSource"), "must match dataSourceRef");
     }
 }
 
 /// Checks the resources that are being allocated to a claim.
 pub(super) fn check_allocated(status: &Field<'_>, errs: &mut ErrorList) {
-    const STATES: [&str; 5] = ["ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending"];
-    let (quantities, states) = (status.at("allocatedResources"), status.at("allocatedResourceStatuses"));
+    const STATES: [&str; 5] = [
+        "ControllerResizeInProgress",
+        "ControllerResizeInfeasible",
+        "NodeResizeInProgress",
+        "NodeResizeInfeasible",
+        "NodeResizePending",
+    ];
+    let (quantities, states) = (
+        status.at("allocatedResources"),
+        status.at("allocatedResourceStatuses"),
+    );
     for (name, entry) in quantities.entries().chain(states.entries()) {
         let is_native = !name.contains('/') || name.contains("kubernetes.io/");
         if (is_native && name != "storage") || !names::qualified(name).is_empty() {
             errs.unsupported_value(&entry, json!(name), &["storage"]);
         }
     }
-    quantities.entries().for_each(|(_, quantity)| resources::check_non_negative(&quantity, errs));
-    states.entries().for_each(|(_, state)| errs.check_enum(&state, &STATES));
+    quantities
+        .entries()
+        .for_each(|(_, quantity)| resources::check_non_negative(&quantity, errs));
+    states
+        .entries()
+        .for_each(|(_, state)| errs.check_enum(&state, &STATES));
 }
 
 /// Checks the name of a CSI or DRA driver.
@@ -154,7 +193,11 @@ pub(super) fn check_driver_name(name: &Field<'_>, errs: &mut ErrorList) {
 /// Checks the topology keys of a driver on a node. Like upstream, reports errors on the driver.
 pub(super) fn check_topology_keys(driver: &Field<'_>, errs: &mut ErrorList) {
     let mut seen = HashSet::new();
-    for key in driver.at("topologyKeys").items().map(|key| key.with_path(&driver.path)) {
+    for key in driver
+        .at("topologyKeys")
+        .items()
+        .map(|key| key.with_path(&driver.path))
+    {
         errs.invalid_each(&key, names::qualified(key.as_str()));
         if !seen.insert(key.as_str()) {
             errs.duplicate(&key);
@@ -165,17 +208,33 @@ pub(super) fn check_topology_keys(driver: &Field<'_>, errs: &mut ErrorList) {
 /// Checks that the identity of a driver on a node is unchanged.
 pub(super) fn check_csi_node(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut ErrorList) {
     let Some(old) = old else { return };
-    let before: HashMap<&str, &Value> = old.at("spec.drivers").items().map(|driver| (driver.at("name").as_str(), driver.value)).collect();
+    let before: HashMap<&str, &Value> = old
+        .at("spec.drivers")
+        .items()
+        .map(|driver| (driver.at("name").as_str(), driver.value))
+        .collect();
     for driver in new.at("spec.drivers").items() {
-        let is_changed = |before: &&Value| ["nodeID", "topologyKeys"].iter().any(|name| !semantic_eq(&driver.value[name], &before[name]));
-        if before.get(driver.at("name").as_str()).is_some_and(is_changed) {
+        let is_changed = |before: &&Value| {
+            ["nodeID", "topologyKeys"]
+                .iter()
+                .any(|name| !semantic_eq(&driver.value[name], &before[name]))
+        };
+        if before
+            .get(driver.at("name").as_str())
+            .is_some_and(is_changed)
+        {
             errs.invalid(&driver, IMMUTABLE);
         }
     }
 }
 
 pub(super) fn check_attachment_metadata(metadata: &Field<'_>, errs: &mut ErrorList) {
-    if metadata.entries().map(|(key, value)| key.len() + value.len()).sum::<usize>() > PARAMETER_LIMITS.1 {
+    if metadata
+        .entries()
+        .map(|(key, value)| key.len() + value.len())
+        .sum::<usize>()
+        > PARAMETER_LIMITS.1
+    {
         errs.too_long(metadata, PARAMETER_LIMITS.1);
     }
 }
@@ -195,18 +254,29 @@ pub(super) fn check_claim(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut E
     let Some(old) = old else { return };
     let is_bound = new.at("status.phase").as_str() == "Bound";
     let (spec, before) = (new.at("spec"), old.at("spec"));
-    let [annotation, old_annotation] = [new, old].map(|claim| claim.at("metadata.annotations").key(CLASS_ANNOTATION));
+    let [annotation, old_annotation] =
+        [new, old].map(|claim| claim.at("metadata.annotations").key(CLASS_ANNOTATION));
     // The storage class can be set if it was unset. It may then replace the annotation.
     let is_class_added = !before.at("storageClassName").is_set()
         && (!old_annotation.is_set() || old_annotation.value == &spec.value["storageClassName"]);
-    if annotation.as_str() != old_annotation.as_str() && !(is_class_added && !annotation.is_set()) {
+    if annotation.as_str() != old_annotation.as_str() && (annotation.is_set() || !is_class_added) {
         errs.invalid_str(&annotation, IMMUTABLE);
     }
     let attributes_class = spec.at("volumeAttributesClassName");
     if attributes_class.is_empty() && old.at("status.currentVolumeAttributesClassName").is_set() {
-        let value = if attributes_class.is_set() { "empty string" } else { "nil" };
-        let detail = format!("update to {value} is forbidden when status.currentVolumeAttributesClassName is not nil");
-        errs.forbid_change(&attributes_class, &before.at("volumeAttributesClassName"), &detail);
+        let value = if attributes_class.is_set() {
+            "empty string"
+        } else {
+            "nil"
+        };
+        let detail = format!(
+            "update to {value} is forbidden when status.currentVolumeAttributesClassName is not nil"
+        );
+        errs.forbid_change(
+            &attributes_class,
+            &before.at("volumeAttributesClassName"),
+            &detail,
+        );
     }
     let mut immutable_part = spec.value.clone();
     if let Some(fields) = immutable_part.as_object_mut() {

@@ -10,15 +10,44 @@ use crate::scheme::api_resource::NameRule;
 
 /// The volume sources of pods and PersistentVolumes, in the order in which upstream checks them.
 const SOURCES: [&str; 31] = [
-    "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
-    "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",
-    "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk", "storageos", "projected", "scaleIO", "csi", "ephemeral",
-    "local", "image",
+    "emptyDir",
+    "hostPath",
+    "gitRepo",
+    "gcePersistentDisk",
+    "awsElasticBlockStore",
+    "secret",
+    "nfs",
+    "iscsi",
+    "glusterfs",
+    "flocker",
+    "persistentVolumeClaim",
+    "rbd",
+    "cinder",
+    "cephfs",
+    "quobyte",
+    "downwardAPI",
+    "fc",
+    "flexVolume",
+    "configMap",
+    "azureFile",
+    "vsphereVolume",
+    "photonPersistentDisk",
+    "portworxVolume",
+    "azureDisk",
+    "storageos",
+    "projected",
+    "scaleIO",
+    "csi",
+    "ephemeral",
+    "local",
+    "image",
 ];
 
 /// Returns the sources that are set, in upstream's order.
 pub(super) fn sources<'a>(volume: &Field<'a>) -> Vec<Field<'a>> {
-    let names = SOURCES.into_iter().filter(|name| !volume.value[name].is_null());
+    let names = SOURCES
+        .into_iter()
+        .filter(|name| !volume.value[name].is_null());
     names.map(|name| volume.at(name)).collect()
 }
 
@@ -51,7 +80,9 @@ pub(super) fn check_single_source(volume: &Field<'_>, errs: &mut ErrorList) {
 
 /// Checks the length of the interface name that the kubelet derives for an iSCSI initiator.
 pub(super) fn check_iscsi_name(name: &Field<'_>, source: &Field<'_>, errs: &mut ErrorList) {
-    if !source.value["initiatorName"].is_null() && name.len() + 1 + source.at("targetPortal").len() > 64 {
+    if !source.value["initiatorName"].is_null()
+        && name.len() + 1 + source.at("targetPortal").len() > 64
+    {
         let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if iscsi.initiatorName is specified.";
         errs.invalid_str(name, detail);
     }
@@ -60,22 +91,41 @@ pub(super) fn check_iscsi_name(name: &Field<'_>, source: &Field<'_>, errs: &mut 
 /// Checks what depends on the name or the service account of a pod, which a template lacks.
 pub(super) fn check_for_pod(pod: &Field<'_>, errs: &mut ErrorList) {
     let (volumes, mut claims) = (pod.at("spec.volumes"), HashSet::new());
-    for name in volumes.items().filter(|volume| volume.value["ephemeral"].is_object()).map(|volume| volume.at("name")) {
+    for name in volumes
+        .items()
+        .filter(|volume| volume.value["ephemeral"].is_object())
+        .map(|volume| volume.at("name"))
+    {
         let claim = format!("{}-{}", pod.at("metadata.name").as_str(), name.as_str());
         for detail in names::subdomain(&claim) {
             errs.invalid_str(&name, format!("PVC name {claim:?}: {detail}"));
         }
         claims.insert(claim);
     }
-    for claim in volumes.items().filter(|_| !claims.is_empty()).map(|volume| volume.at("persistentVolumeClaim.claimName")) {
+    for claim in volumes
+        .items()
+        .filter(|_| !claims.is_empty())
+        .map(|volume| volume.at("persistentVolumeClaim.claimName"))
+    {
         if claims.contains(claim.as_str()) {
-            errs.invalid(&claim, "must not reference a PVC that gets created for an ephemeral volume");
+            errs.invalid(
+                &claim,
+                "must not reference a PVC that gets created for an ephemeral volume",
+            );
         }
     }
     if pod.at("spec.serviceAccountName").is_empty() {
-        let projections = volumes.items().flat_map(|volume| volume.at("projected.sources").items());
-        for token in projections.map(|source| source.at("serviceAccountToken")).filter(Field::is_set) {
-            errs.forbidden(&token, "must not be specified when serviceAccountName is not set");
+        let projections = volumes
+            .items()
+            .flat_map(|volume| volume.at("projected.sources").items());
+        for token in projections
+            .map(|source| source.at("serviceAccountToken"))
+            .filter(Field::is_set)
+        {
+            errs.forbidden(
+                &token,
+                "must not be specified when serviceAccountName is not set",
+            );
         }
     }
 }
@@ -85,12 +135,23 @@ pub(super) fn check_projected_paths(volume: &Field<'_>, errs: &mut ErrorList) {
     let mut seen = HashSet::new();
     for source in volume.at("sources").items() {
         if source.len() > 1 {
-            errs.forbidden(&source, "may not specify more than 1 volume type per source");
+            errs.forbidden(
+                &source,
+                "may not specify more than 1 volume type per source",
+            );
         }
-        let items = ["secret", "configMap", "downwardAPI"].into_iter().flat_map(|kind| source.value[kind]["items"].items());
-        let paths = items.chain([&source.value["clusterTrustBundle"]]).map(|item| &item["path"]);
-        let certificate = ["credentialBundlePath", "keyPath", "certificateChainPath"].map(|name| &source.value["podCertificate"][name]);
-        for path in paths.chain(certificate).filter(|path| !path.text().is_empty() && !seen.insert(path.text())) {
+        let items = ["secret", "configMap", "downwardAPI"]
+            .into_iter()
+            .flat_map(|kind| source.value[kind]["items"].items());
+        let paths = items
+            .chain([&source.value["clusterTrustBundle"]])
+            .map(|item| &item["path"]);
+        let certificate = ["credentialBundlePath", "keyPath", "certificateChainPath"]
+            .map(|name| &source.value["podCertificate"][name]);
+        for path in paths
+            .chain(certificate)
+            .filter(|path| !path.text().is_empty() && !seen.insert(path.text()))
+        {
             errs.invalid_value(volume, path.clone(), "conflicting duplicate paths");
         }
     }
@@ -99,9 +160,16 @@ pub(super) fn check_projected_paths(volume: &Field<'_>, errs: &mut ErrorList) {
 /// Checks that the options of a FlexVolume are not in a namespace that the kubelet uses.
 pub(super) fn check_flex_options(options: &Field<'_>, errs: &mut ErrorList) {
     for (key, option) in options.entries() {
-        let namespace = format!(".{}", key.split('/').next().unwrap_or_default().to_lowercase());
+        let namespace = format!(
+            ".{}",
+            key.split('/').next().unwrap_or_default().to_lowercase()
+        );
         if namespace.ends_with(".kubernetes.io") || namespace.ends_with(".k8s.io") {
-            errs.invalid_value(&option, json!(key), "kubernetes.io and k8s.io namespaces are reserved");
+            errs.invalid_value(
+                &option,
+                json!(key),
+                "kubernetes.io and k8s.io namespaces are reserved",
+            );
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::error_list::{ErrorList, int_or_percent};
 use super::field::Field;
-use super::{labels, pod, rules};
+use super::{labels, pod};
 use crate::json::{Value, json};
 use crate::scheme::api_resource::NameRule;
 
@@ -90,10 +90,22 @@ pub(super) fn check_stateful_set_template(spec: &Field<'_>, errs: &mut ErrorList
     let template = spec.at("template");
     let mut completed = template.value.clone();
     if let Some(Value::Object(pod_spec)) = completed.get_mut("spec") {
-        let claims: BTreeSet<&str> = spec.at("volumeClaimTemplates").items().map(|claim| claim.at("metadata.name").as_str()).collect();
-        let own = template.value["spec"]["volumes"].items().iter().filter(|volume| !claims.contains(volume["name"].text()));
-        let claimed = claims.iter().map(|name| json!({ "name": name, "persistentVolumeClaim": { "claimName": name } }));
-        pod_spec.insert("volumes", Value::Array(own.cloned().chain(claimed).collect()));
+        let claims: BTreeSet<&str> = spec
+            .at("volumeClaimTemplates")
+            .items()
+            .map(|claim| claim.at("metadata.name").as_str())
+            .collect();
+        let own = template.value["spec"]["volumes"]
+            .items()
+            .iter()
+            .filter(|volume| !claims.contains(volume["name"].text()));
+        let claimed = claims
+            .iter()
+            .map(|name| json!({ "name": name, "persistentVolumeClaim": { "claimName": name } }));
+        pod_spec.insert(
+            "volumes",
+            Value::Array(own.cloned().chain(claimed).collect()),
+        );
         pod_spec.retain(|name, _| name != "hostname" && name != "subdomain");
     }
     pod::check_template(&Field::root(&completed).with_path(template.path), errs);
@@ -106,7 +118,10 @@ pub(super) fn check_reference(reference: &Field<'_>, may_be_core: bool, errs: &m
     let version = reference.at("apiVersion");
     let (group, rest) = version.as_str().split_once('/').unwrap_or_default();
     if rest.contains('/') {
-        errs.invalid_str(&version, format!("unexpected GroupVersion string: {}", version.as_str()));
+        errs.invalid_str(
+            &version,
+            format!("unexpected GroupVersion string: {}", version.as_str()),
+        );
     } else if group.is_empty() && !may_be_core {
         errs.invalid_str(&version, "apiVersion must specify API group");
     }
@@ -114,7 +129,10 @@ pub(super) fn check_reference(reference: &Field<'_>, may_be_core: bool, errs: &m
 
 /// Checks that an autoscaler without pods has a metric by which it can scale up again.
 pub(super) fn check_scale_to_zero(metrics: &Field<'_>, errs: &mut ErrorList) {
-    if !metrics.items().any(|metric| matches!(metric.at("type").as_str(), "External" | "Object")) {
+    if !metrics
+        .items()
+        .any(|metric| matches!(metric.at("type").as_str(), "External" | "Object"))
+    {
         errs.forbidden(metrics, "must specify at least one Object or External metric to support scaling to zero replicas");
     }
 }
@@ -145,14 +163,22 @@ pub(super) fn check_metric(metric: &Field<'_>, errs: &mut ErrorList) {
     if metric_type.is_empty() {
         errs.required(&metric_type, "must specify a metric source type");
     }
-    let source_field = kinds.iter().find(|(kind, _)| *kind == metric_type.as_str()).map(|(_, field)| *field);
+    let source_field = kinds
+        .iter()
+        .find(|(kind, _)| *kind == metric_type.as_str())
+        .map(|(_, field)| *field);
     if source_field.is_none() {
         errs.unsupported(&metric_type, &kinds.map(|(kind, _)| kind));
     }
     for (_, field) in kinds {
         match (metric.at(field), Some(field) == source_field) {
-            (source, true) if !source.is_set() => errs.required(&source, "must populate information for the given metric source"),
-            (source, false) if source.is_set() && source_field.is_some() => errs.forbidden(&source, "must populate the given metric source only"),
+            (source, true) if !source.is_set() => errs.required(
+                &source,
+                "must populate information for the given metric source",
+            ),
+            (source, false) if source.is_set() && source_field.is_some() => {
+                errs.forbidden(&source, "must populate the given metric source only")
+            }
             _ => {}
         }
     }

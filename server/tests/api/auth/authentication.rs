@@ -351,6 +351,8 @@ fn always_allow_and_anonymous_auth_flags_are_honored() {
         [PODS, "/healthz"].map(|path| send(&anonymous, &get(path)).status),
         [403, 200]
     );
+    let with_password = get(PODS).header("Authorization", "Basic dXNlcjp3cm9uZw==");
+    assert_eq!(send(&anonymous, &with_password).status, 401);
     let api = api.restart_with(&["--anonymous-auth=false".to_owned()]);
     assert_eq!(
         send(

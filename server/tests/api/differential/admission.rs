@@ -23,7 +23,8 @@ const FILES: [&str; 3] = ["plugins", "webhooks", "policies"];
 
 /// The versions in which a Pod Security Standard changed, and their predecessors where that adds a case.
 const VERSIONS: [&str; 13] = [
-    "v1.0", "v1.8", "v1.19", "v1.22", "v1.23", "v1.25", "v1.27", "v1.29", "v1.31", "v1.32", "v1.34", "v1.35", "latest",
+    "v1.0", "v1.8", "v1.19", "v1.22", "v1.23", "v1.25", "v1.27", "v1.29", "v1.31", "v1.32",
+    "v1.34", "v1.35", "latest",
 ];
 
 /// The webhook of all scenarios. Its path selects what it does.
@@ -33,9 +34,15 @@ fn webhook(path: &str, review: &Value) -> Value {
     let path = path.split('?').next().unwrap();
     let response = match path.trim_start_matches('/').split_once('/').unwrap() {
         // Denies with a description of the request.
-        ("describe", _) => json!({ "allowed": false, "status": { "message": without_volatile_fields(request).to_string() } }),
+        ("describe", _) => {
+            json!({ "allowed": false, "status": { "message": without_volatile_fields(request).to_string() } })
+        }
         // Returns the response that an annotation of the object contains.
-        ("respond", name) => annotations[name].as_str().map_or(json!({ "allowed": true }), |text| serde_json::from_str(text).unwrap()),
+        ("respond", name) => annotations[name]
+            .as_str()
+            .map_or(json!({ "allowed": true }), |text| {
+                serde_json::from_str(text).unwrap()
+            }),
         // Appends a letter to an annotation, which shows the order of the calls.
         ("append", letter) => {
             let trace = format!("{}{letter}", annotations["trace"].as_str().unwrap());
@@ -53,7 +60,14 @@ fn webhook(path: &str, review: &Value) -> Value {
 /// Replaces what differs between servers by its type.
 fn without_volatile_fields(value: &Value) -> Value {
     const VOLATILE: [&str; 8] = [
-        "uid", "resourceVersion", "creationTimestamp", "time", "lastTransitionTime", "userInfo", "deletionTimestamp", "fieldsV1",
+        "uid",
+        "resourceVersion",
+        "creationTimestamp",
+        "time",
+        "lastTransitionTime",
+        "userInfo",
+        "deletionTimestamp",
+        "fieldsV1",
     ];
     match value {
         Value::Array(items) => items.iter().map(without_volatile_fields).collect(),
@@ -71,7 +85,10 @@ fn without_volatile_fields(value: &Value) -> Value {
 fn compared_step(verb: &str, path: &str, body: Value, pointers: &[&str]) -> Step {
     let message = (!pointers.contains(&"~")).then_some("/message");
     let pointers = pointers.iter().copied().filter(|pointer| *pointer != "~");
-    let fields = ["/reason", "warnings"].into_iter().chain(message).chain(pointers);
+    let fields = ["/reason", "warnings"]
+        .into_iter()
+        .chain(message)
+        .chain(pointers);
     Step {
         fields: Some(fields.map(str::to_owned).collect()),
         ..step(verb, path, body)
@@ -83,7 +100,8 @@ fn read_yaml(path: &Path) -> Value {
 }
 
 fn steps_in(name: &str) -> Vec<Step> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("api/differential/admission/{name}.yaml"));
+    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join(format!("api/differential/admission/{name}.yaml"));
     let file = read_yaml(&path);
     let parse = |step: &Value| {
         let mut path = step[1].as_str().unwrap_or_default().to_owned();
@@ -94,31 +112,65 @@ fn steps_in(name: &str) -> Vec<Step> {
         let pointers: Vec<_> = pointers.map(|pointer| pointer.as_str().unwrap()).collect();
         compared_step(step[0].as_str().unwrap(), &path, step[2].clone(), &pointers)
     };
-    file["steps"].as_array().unwrap().iter().map(parse).collect()
+    file["steps"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(parse)
+        .collect()
 }
 
 /// Creates each of upstream's test pods in a namespace for each level and version.
 fn pod_security_steps() -> Vec<Step> {
     let module = Command::new("go")
-        .args(["-C", "../../jepsen/kubernetes", "list", "-m", "-f", "{{.Dir}}", "k8s.io/pod-security-admission"])
+        .args([
+            "-C",
+            "../../jepsen/kubernetes",
+            "list",
+            "-m",
+            "-f",
+            "{{.Dir}}",
+            "k8s.io/pod-security-admission",
+        ])
         .output()
         .unwrap();
-    let data = PathBuf::from(String::from_utf8(module.stdout).unwrap().trim()).join("test/testdata");
+    let data =
+        PathBuf::from(String::from_utf8(module.stdout).unwrap().trim()).join("test/testdata");
     let mut pods = BTreeMap::new();
-    for directory in ["baseline/v1.0/fail", "baseline/v1.37/fail", "baseline/v1.37/pass", "restricted/v1.37/fail", "restricted/v1.37/pass"] {
+    for directory in [
+        "baseline/v1.0/fail",
+        "baseline/v1.37/fail",
+        "baseline/v1.37/pass",
+        "restricted/v1.37/fail",
+        "restricted/v1.37/pass",
+    ] {
         for file in std::fs::read_dir(data.join(directory)).unwrap() {
             let mut pod = read_yaml(&file.unwrap().path());
-            (pod["metadata"]["name"], pod["spec"]["serviceAccountName"]) = (json!("pod"), json!("app"));
+            (pod["metadata"]["name"], pod["spec"]["serviceAccountName"]) =
+                (json!("pod"), json!("app"));
             pods.insert(pod.to_string(), pod);
         }
     }
     let (mut setup, mut creates) = (Vec::new(), vec![step("WAIT", "", Value::Null)]);
-    for (level, version) in ["baseline", "restricted"].into_iter().flat_map(|level| VERSIONS.map(|version| (level, version))) {
+    for (level, version) in ["baseline", "restricted"]
+        .into_iter()
+        .flat_map(|level| VERSIONS.map(|version| (level, version)))
+    {
         let name = format!("{level}-{}", version.replace('.', "-"));
         let labels = json!({ "pod-security.kubernetes.io/enforce": level, "pod-security.kubernetes.io/enforce-version": version });
-        setup.push(compared_step("POST", "/api/v1/namespaces", json!({ "metadata": { "name": name, "labels": labels } }), &[]));
+        setup.push(compared_step(
+            "POST",
+            "/api/v1/namespaces",
+            json!({ "metadata": { "name": name, "labels": labels } }),
+            &[],
+        ));
         let path = format!("/api/v1/namespaces/{name}");
-        setup.push(compared_step("POST", &format!("{path}/serviceaccounts"), json!({ "metadata": { "name": "app" } }), &[]));
+        setup.push(compared_step(
+            "POST",
+            &format!("{path}/serviceaccounts"),
+            json!({ "metadata": { "name": "app" } }),
+            &[],
+        ));
         creates.extend(pods.values().map(|pod| Step {
             fields: Some(vec!["/message".to_owned()]),
             ..step("POST", format!("{path}/pods?dryRun=All"), pod.clone())
@@ -136,7 +188,11 @@ fn run(endpoint: &str, steps: &[Step], wait: Duration) -> Vec<Value> {
             std::thread::sleep(wait);
             return Value::Null;
         }
-        let body = step.body.to_string().replace("$URL", &server.url).replace("$CA", &STANDARD.encode(server.ca_pem()));
+        let body = step
+            .body
+            .to_string()
+            .replace("$URL", &server.url)
+            .replace("$CA", &STANDARD.encode(server.ca_pem()));
         runner.send(&Step {
             body: serde_json::from_str(&body).unwrap(),
             ..step.clone()
@@ -151,7 +207,10 @@ fn differences(steps: &[Step]) -> Vec<String> {
     let compare = |(step, actual): (&Step, Value)| {
         difference("", &step.response, &actual)?;
         let (verb, path, body) = (&step.verb, &step.path, step.body.to_string());
-        Some(format!("{verb} {path} {body:.400}\n  expected {}\n  actual   {actual}", step.response))
+        Some(format!(
+            "{verb} {path} {body:.400}\n  expected {}\n  actual   {actual}",
+            step.response
+        ))
     };
     steps.iter().zip(responses).filter_map(compare).collect()
 }
@@ -161,10 +220,16 @@ fn differences(steps: &[Step]) -> Vec<String> {
 fn admission_matches_kube_apiserver() {
     let files = FILES.map(|name| (name, steps_in(name)));
     let mut found = Vec::new();
-    for (name, mut steps) in files.into_iter().chain([("pod_security", pod_security_steps())]) {
+    for (name, mut steps) in files
+        .into_iter()
+        .chain([("pod_security", pod_security_steps())])
+    {
         let upstream = Upstream::start_with("--allow-privileged=true");
         let responses = run(&upstream.endpoint, &steps, Duration::from_secs(6));
-        steps.iter_mut().zip(responses).for_each(|(step, response)| step.response = response);
+        steps
+            .iter_mut()
+            .zip(responses)
+            .for_each(|(step, response)| step.response = response);
         save_recording(&format!("admission_{name}"), &steps);
         found.extend(differences(&steps));
     }
@@ -172,7 +237,9 @@ fn admission_matches_kube_apiserver() {
 }
 
 fn replay(name: &str) {
-    assert_no_differences(&differences(&recorded::<Vec<Step>>(&format!("admission_{name}"))));
+    assert_no_differences(&differences(&recorded::<Vec<Step>>(&format!(
+        "admission_{name}"
+    ))));
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 mod admission;
 mod authorization;
+mod inventory;
 mod mutation;
 mod random_writes;
 mod restrictions;

@@ -266,7 +266,11 @@ impl Settings {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(ServerVerifier {
                 roots: (!self.insecure_skip_verify).then_some(roots),
-                pinned: CertificateDer::pem_slice_iter(self.ca_bundle.as_deref().unwrap_or_default()).flatten().collect(),
+                pinned: CertificateDer::pem_slice_iter(
+                    self.ca_bundle.as_deref().unwrap_or_default(),
+                )
+                .flatten()
+                .collect(),
                 algorithms: provider.signature_verification_algorithms,
                 rules,
             }));

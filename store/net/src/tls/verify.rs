@@ -222,7 +222,8 @@ impl ClientCertVerifier for ClientVerifier {
 }
 
 fn check_validity(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    let (_, parsed) =
+        X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     let (validity, now) = (parsed.validity(), now.as_secs().cast_signed());
     if now < validity.not_before.timestamp() {
         Err(CertificateError::NotValidYet)
@@ -261,7 +262,13 @@ impl ServerCertVerifier for ServerVerifier {
         if self.pinned.contains(end_entity) {
             check_validity(end_entity, now)?;
         } else {
-            verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                roots,
+                intermediates,
+                now,
+                algorithms,
+            )?;
         }
         verify_server_name(&parsed, host)?;
         self.rules.check(end_entity, intermediates)?;

@@ -6,7 +6,11 @@ use holdfast_machinery::meta::status::Status;
 
 use crate::admission::Chain;
 
-pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>, ingress: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    ingress: &mut Value,
+) -> Result<(), Status> {
     if attrs.creates("networking.k8s.io", "ingresses")
         && ingress["spec"]["ingressClassName"].is_null()
         && ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].is_null()

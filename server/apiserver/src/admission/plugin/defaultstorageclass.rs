@@ -11,10 +11,17 @@ const DEFAULT_ANNOTATIONS: [&str; 2] = [
     "storageclass.beta.kubernetes.io/is-default-class",
 ];
 
-pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>, claim: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    claim: &mut Value,
+) -> Result<(), Status> {
     if attrs.creates("", "persistentvolumeclaims")
         && class_of(claim).is_none()
-        && let Some(name) = super::default_class(&chain.list(("storage.k8s.io", "storageclasses"), "")?, &DEFAULT_ANNOTATIONS)
+        && let Some(name) = super::default_class(
+            &chain.list(("storage.k8s.io", "storageclasses"), "")?,
+            &DEFAULT_ANNOTATIONS,
+        )
     {
         claim["spec"]["storageClassName"] = name;
     }
@@ -24,5 +31,7 @@ pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>,
 /// Returns the storage class of a claim. An empty name means that it must have none.
 pub(super) fn class_of(claim: &Value) -> Option<&str> {
     let annotation = &claim["metadata"]["annotations"]["volume.beta.kubernetes.io/storage-class"];
-    annotation.as_str().or(claim["spec"]["storageClassName"].as_str())
+    annotation
+        .as_str()
+        .or(claim["spec"]["storageClassName"].as_str())
 }

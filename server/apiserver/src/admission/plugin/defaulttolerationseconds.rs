@@ -7,7 +7,11 @@ use holdfast_machinery::meta::status::Status;
 use crate::admission::Chain;
 
 /// Adds the tolerations that let a pod stay on an unhealthy node for five minutes.
-pub(in crate::admission) fn admit(_: &mut Chain<'_>, attrs: &Attributes<'_>, pod: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    _: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    pod: &mut Value,
+) -> Result<(), Status> {
     if !attrs.creates("", "pods") && !attrs.updates("", "pods", "") {
         return Ok(());
     }

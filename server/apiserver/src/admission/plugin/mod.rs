@@ -31,8 +31,17 @@ use crate::meta;
 
 /// Returns the name of the newest class that has one of these annotations set to `true`.
 fn default_class(classes: &[Value], annotations: &[&str]) -> Option<Value> {
-    let is_default = |class: &&Value| annotations.iter().any(|key| class["metadata"]["annotations"][key] == "true");
+    let is_default = |class: &&Value| {
+        annotations
+            .iter()
+            .any(|key| class["metadata"]["annotations"][key] == "true")
+    };
     let defaults = classes.iter().filter(is_default);
-    let newest = defaults.max_by_key(|class| (meta::field(class, "creationTimestamp"), Reverse(meta::field(class, "name"))))?;
+    let newest = defaults.max_by_key(|class| {
+        (
+            meta::field(class, "creationTimestamp"),
+            Reverse(meta::field(class, "name")),
+        )
+    })?;
     Some(newest["metadata"]["name"].clone())
 }

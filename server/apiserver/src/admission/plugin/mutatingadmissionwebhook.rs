@@ -15,7 +15,12 @@ pub(in crate::admission) async fn admit(
     object: &mut Value,
     reinvocation: &mut Reinvocation,
 ) -> Result<(), Status> {
-    for (index, entry) in configuration.mutating.webhooks_for(attrs).iter().enumerate() {
+    for (index, entry) in configuration
+        .mutating
+        .webhooks_for(attrs)
+        .iter()
+        .enumerate()
+    {
         let (webhook, round, id) = (&entry.webhook, reinvocation.round, index.to_string());
         if !reinvocation.should_run(&id) {
             continue;
@@ -24,13 +29,17 @@ pub(in crate::admission) async fn admit(
             continue;
         };
         let key = format!("webhook.admission.k8s.io/round_{round}_index_{index}");
-        let call = chain.call_webhook(entry, round, versioned.to_request()).await;
+        let call = chain
+            .call_webhook(entry, round, versioned.to_request())
+            .await;
         let patch = chain.finish_call(call, &format!("mutation.{key}"))?;
         let mut is_mutated = false;
         if !patch.is_null() {
             let kind = attrs.subresource_kind.unwrap_or(&versioned.resource);
             let patched = webhook.apply_patch(kind, &versioned.object, &patch)?;
-            let patched = chain.accept_patched(attrs, patched, &versioned.resource).await?;
+            let patched = chain
+                .accept_patched(attrs, patched, &versioned.resource)
+                .await?;
             is_mutated = patched != *object;
             *object = patched;
             chain.annotate(|| {

@@ -5,19 +5,28 @@ use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::resource::quantity::Quantity;
 
-use crate::admission::Chain;
 use super::defaultstorageclass::class_of;
+use crate::admission::Chain;
 
-pub(in crate::admission) fn validate(chain: &mut Chain<'_>, attrs: &Attributes<'_>, claim: &Value) -> Result<(), Status> {
-    let size = |claim: &Value| Quantity::from_value(&claim["spec"]["resources"]["requests"]["storage"]).unwrap_or(Quantity::ZERO);
+pub(in crate::admission) fn validate(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    claim: &Value,
+) -> Result<(), Status> {
+    let size = |claim: &Value| {
+        Quantity::from_value(&claim["spec"]["resources"]["requests"]["storage"])
+            .unwrap_or(Quantity::ZERO)
+    };
     if !attrs.updates("", "persistentvolumeclaims", "") || size(claim) <= size(attrs.old) {
         return Ok(());
     }
     if attrs.old["status"]["phase"] != "Bound" {
         return Err(attrs.forbidden(claim, "Only bound persistent volume claims can be expanded"));
     }
-    if let Some(name) = class_of(claim).filter(|name| !name.is_empty() && class_of(attrs.old) == Some(name))
-        && chain.get(("storage.k8s.io", "storageclasses"), "", name)?["allowVolumeExpansion"] == true
+    if let Some(name) =
+        class_of(claim).filter(|name| !name.is_empty() && class_of(attrs.old) == Some(name))
+        && chain.get(("storage.k8s.io", "storageclasses"), "", name)?["allowVolumeExpansion"]
+            == true
     {
         return Ok(());
     }

@@ -1,15 +1,22 @@
 //! PodTopologyLabels: copies the zone and the region of a node to the pods that are bound to it.
 
 use holdfast_machinery::admission::Attributes;
+use holdfast_machinery::admission::Operation;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
-use holdfast_machinery::admission::Operation;
 
 use crate::admission::Chain;
 
-const LABELS: [&str; 2] = ["topology.kubernetes.io/zone", "topology.kubernetes.io/region"];
+const LABELS: [&str; 2] = [
+    "topology.kubernetes.io/zone",
+    "topology.kubernetes.io/region",
+];
 
-pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>, object: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    object: &mut Value,
+) -> Result<(), Status> {
     if attrs.operation != Operation::Create || !attrs.is_for("", "pods") {
         return Ok(());
     }

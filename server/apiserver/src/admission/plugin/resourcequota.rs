@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_machinery::admission::{Attributes, Operation, resourcequota};
 use holdfast_machinery::admission::resourcequota::QuotaError;
+use holdfast_machinery::admission::{Attributes, Operation, resourcequota};
 use holdfast_machinery::apiextensions::without_conversion;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
@@ -14,11 +14,19 @@ use crate::meta;
 use crate::storage::codec;
 
 /// Charges a write to every quota of the namespace.
-pub(in crate::admission) fn validate(chain: &mut Chain<'_>, attrs: &Attributes<'_>, object: &Value) -> Result<(), Status> {
+pub(in crate::admission) fn validate(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    object: &Value,
+) -> Result<(), Status> {
     let (admission, resource) = (chain.admission, &**attrs.resource);
     let old = (attrs.operation == Operation::Update).then_some(attrs.old);
     // Of other resources, only the number of objects is counted.
-    let has_usage = || ["pods", "persistentvolumeclaims", "services"].iter().any(|plural| attrs.is_for("", plural));
+    let has_usage = || {
+        ["pods", "persistentvolumeclaims", "services"]
+            .iter()
+            .any(|plural| attrs.is_for("", plural))
+    };
     if !resource.namespaced || old.is_some() && !has_usage() {
         return Ok(());
     }

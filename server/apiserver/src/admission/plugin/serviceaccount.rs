@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use holdfast_machinery::admission::Attributes;
+use holdfast_machinery::auth::node_authorizer::{MIRROR_POD_ANNOTATION, referenced_names};
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
-use holdfast_machinery::auth::node_authorizer::{MIRROR_POD_ANNOTATION, referenced_names};
 
 use crate::admission::Chain;
 use crate::meta;
@@ -15,7 +15,11 @@ const TOKEN_MOUNT_PATH: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
 /// Sets the service account of a pod, and mounts its token into every container that has no mount at that path. Mirror
 /// pods have no service account.
-pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>, pod: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    pod: &mut Value,
+) -> Result<(), Status> {
     if !attrs.creates("", "pods") {
         return Ok(());
     }
@@ -31,7 +35,10 @@ pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>,
     if spec["imagePullSecrets"].items().is_empty() && account["imagePullSecrets"].is_array() {
         spec["imagePullSecrets"] = account["imagePullSecrets"].clone();
     }
-    let automount = [&spec["automountServiceAccountToken"], &account["automountServiceAccountToken"]];
+    let automount = [
+        &spec["automountServiceAccountToken"],
+        &account["automountServiceAccountToken"],
+    ];
     if automount.iter().find_map(|value| value.as_bool()) != Some(false) {
         mount_token(chain, spec);
     }
@@ -39,7 +46,11 @@ pub(in crate::admission) fn admit(chain: &mut Chain<'_>, attrs: &Attributes<'_>,
 }
 
 /// Checks the final pod, whose service account and secrets a webhook may have changed.
-pub(in crate::admission) fn validate(chain: &mut Chain<'_>, attrs: &Attributes<'_>, pod: &Value) -> Result<(), Status> {
+pub(in crate::admission) fn validate(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    pod: &Value,
+) -> Result<(), Status> {
     let is_new = attrs.creates("", "pods");
     if !is_new && !attrs.updates("", "pods", "ephemeralcontainers") {
         return Ok(());
@@ -48,19 +59,30 @@ pub(in crate::admission) fn validate(chain: &mut Chain<'_>, attrs: &Attributes<'
         return check_mirror(pod).map_err(|message| attrs.forbidden(pod, message));
     }
     if pod["spec"]["serviceAccountName"].text().is_empty() {
-        let message = format!("no service account specified for pod {}/{}", attrs.namespace, attrs.name_of(pod));
+        let message = format!(
+            "no service account specified for pod {}/{}",
+            attrs.namespace,
+            attrs.name_of(pod)
+        );
         return Err(attrs.forbidden(pod, &message));
     }
     let account = service_account(chain, attrs, pod)?;
-    let enforces = account["metadata"]["annotations"]["kubernetes.io/enforce-mountable-secrets"].text();
+    let enforces =
+        account["metadata"]["annotations"]["kubernetes.io/enforce-mountable-secrets"].text();
     if !matches!(enforces, "1" | "t" | "T" | "true" | "True" | "TRUE") {
         return Ok(());
     }
     match find_unlisted_secret(&account, &pod["spec"], is_new) {
         Some(reference) => {
             let name = meta::field(&account, "name");
-            let message = format!("{reference} is not allowed because service account {name} does not reference that");
-            let kind = if reference.starts_with("imagePullSecrets") { "imagePullSecret" } else { "secret" };
+            let message = format!(
+                "{reference} is not allowed because service account {name} does not reference that"
+            );
+            let kind = if reference.starts_with("imagePullSecrets") {
+                "imagePullSecret"
+            } else {
+                "secret"
+            };
             Err(attrs.forbidden(pod, &format!("{message} {kind}")))
         }
         None => Ok(()),
@@ -71,11 +93,17 @@ fn is_mirror(pod: &Value) -> bool {
     pod["metadata"]["annotations"][MIRROR_POD_ANNOTATION].is_string()
 }
 
-fn service_account(chain: &mut Chain<'_>, attrs: &Attributes<'_>, pod: &Value) -> Result<Value, Status> {
+fn service_account(
+    chain: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    pod: &Value,
+) -> Result<Value, Status> {
     let (namespace, name) = (attrs.namespace, pod["spec"]["serviceAccountName"].text());
     match chain.get(("", "serviceaccounts"), namespace, name)? {
         Value::Null => {
-            let message = format!("error looking up service account {namespace}/{name}: serviceaccount {name:?} not found");
+            let message = format!(
+                "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
+            );
             Err(attrs.forbidden(pod, &message))
         }
         account => Ok(account),
@@ -85,34 +113,57 @@ fn service_account(chain: &mut Chain<'_>, attrs: &Attributes<'_>, pod: &Value) -
 /// Describes the first reference to a secret that the account does not list. In an existing pod, only ephemeral
 /// containers are checked.
 fn find_unlisted_secret(account: &Value, spec: &Value, is_new: bool) -> Option<String> {
-    let listed = |list: &str| -> HashSet<&str> { account[list].items().iter().map(|item| item["name"].text()).collect() };
+    let listed = |list: &str| -> HashSet<&str> {
+        account[list]
+            .items()
+            .iter()
+            .map(|item| item["name"].text())
+            .collect()
+    };
     let (secrets, pull_secrets) = (listed("secrets"), listed("imagePullSecrets"));
     let unlisted = |source: &Value, field: &str| {
         let name = source[field].text();
-        (source.is_object() && !secrets.contains(name)).then(|| format!("secret.secretName={name:?}"))
+        (source.is_object() && !secrets.contains(name))
+            .then(|| format!("secret.secretName={name:?}"))
     };
     let in_containers = |list: &str, noun: &str| {
         spec[list].items().iter().find_map(|container| {
             let in_variable = container["env"].items().iter().find_map(|variable| {
                 let secret = unlisted(&variable["valueFrom"]["secretKeyRef"], "name")?;
-                Some(format!("envVar {} referencing {secret}", variable["name"].text()))
+                Some(format!(
+                    "envVar {} referencing {secret}",
+                    variable["name"].text()
+                ))
             });
             let reference = in_variable.or_else(|| {
-                let secret = container["envFrom"].items().iter().find_map(|source| unlisted(&source["secretRef"], "name"))?;
+                let secret = container["envFrom"]
+                    .items()
+                    .iter()
+                    .find_map(|source| unlisted(&source["secretRef"], "name"))?;
                 Some(format!("envFrom referencing {secret}"))
             })?;
-            Some(format!("{noun} {} with {reference}", container["name"].text()))
+            Some(format!(
+                "{noun} {} with {reference}",
+                container["name"].text()
+            ))
         })
     };
     if !is_new {
         return in_containers("ephemeralContainers", "ephemeral container");
     }
-    let in_volume = spec["volumes"].items().iter().find_map(|volume| unlisted(&volume["secret"], "secretName"));
+    let in_volume = spec["volumes"]
+        .items()
+        .iter()
+        .find_map(|volume| unlisted(&volume["secret"], "secretName"));
     (in_volume.map(|secret| format!("volume with {secret}")))
         .or_else(|| in_containers("initContainers", "init container"))
         .or_else(|| in_containers("containers", "container"))
         .or_else(|| {
-            let mut names = spec["imagePullSecrets"].items().iter().map(|item| item["name"].text()).enumerate();
+            let mut names = spec["imagePullSecrets"]
+                .items()
+                .iter()
+                .map(|item| item["name"].text())
+                .enumerate();
             let (index, name) = names.find(|(_, name)| !pull_secrets.contains(name))?;
             Some(format!("imagePullSecrets[{index}].name={name:?}"))
         })

@@ -1,9 +1,9 @@
 //! StorageObjectInUseProtection: adds the protection finalizer to volumes, claims and their attribute classes.
 
 use holdfast_machinery::admission::Attributes;
+use holdfast_machinery::admission::Operation;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
-use holdfast_machinery::admission::Operation;
 
 use crate::admission::Chain;
 use crate::meta;
@@ -19,7 +19,11 @@ pub(crate) fn protection_finalizer(kind: &str) -> Option<&'static str> {
 }
 
 /// Unlike upstream's plugin, this also runs on update, where upstream's controller would restore the finalizer.
-pub(in crate::admission) fn admit(_: &mut Chain<'_>, attrs: &Attributes<'_>, object: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    _: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    object: &mut Value,
+) -> Result<(), Status> {
     if let Some(finalizer) = protection_finalizer(&attrs.resource.kind)
         && attrs.resource.custom.is_none()
         && attrs.operation != Operation::Delete

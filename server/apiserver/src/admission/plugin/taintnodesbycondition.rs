@@ -9,10 +9,17 @@ use crate::meta;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
-pub(in crate::admission) fn admit(_: &mut Chain<'_>, attrs: &Attributes<'_>, node: &mut Value) -> Result<(), Status> {
+pub(in crate::admission) fn admit(
+    _: &mut Chain<'_>,
+    attrs: &Attributes<'_>,
+    node: &mut Value,
+) -> Result<(), Status> {
     let is_not_ready = |taint: &Value| taint["key"] == NOT_READY && taint["effect"] == "NoSchedule";
     if attrs.creates("", "nodes") && !node["spec"]["taints"].items().iter().any(is_not_ready) {
-        meta::push(&mut node["spec"]["taints"], json!({ "key": NOT_READY, "effect": "NoSchedule" }));
+        meta::push(
+            &mut node["spec"]["taints"],
+            json!({ "key": NOT_READY, "effect": "NoSchedule" }),
+        );
     }
     Ok(())
 }

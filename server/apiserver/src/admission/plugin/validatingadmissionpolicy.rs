@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_machinery::admission::Attributes;
-use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::admission::expression::{Inputs, Session};
 use holdfast_machinery::admission::policy::{Binding, Failure, Verdict};
+use holdfast_machinery::json::{Value, json};
+use holdfast_machinery::meta::status::Status;
 
 use crate::admission::Chain;
 use crate::admission::configuration::Configuration;
@@ -35,13 +35,24 @@ pub(in crate::admission) async fn validate(
             if chain.select(&binding.matcher, attrs, object)?.is_none() {
                 continue;
             }
-            let all_params = chain.params(policy, binding).await?.unwrap_or_else(|message| {
-                if !policy.ignores_failure {
-                    results.deny(binding, Failure::from_error(0, format!("failed to configure binding: {message}")));
-                }
-                Vec::new()
-            });
-            let index = versions.iter().position(|versioned| Arc::ptr_eq(&versioned.resource, &resource));
+            let all_params = chain
+                .params(policy, binding)
+                .await?
+                .unwrap_or_else(|message| {
+                    if !policy.ignores_failure {
+                        results.deny(
+                            binding,
+                            Failure::from_error(
+                                0,
+                                format!("failed to configure binding: {message}"),
+                            ),
+                        );
+                    }
+                    Vec::new()
+                });
+            let index = versions
+                .iter()
+                .position(|versioned| Arc::ptr_eq(&versioned.resource, &resource));
             if index.is_none() {
                 versions.push(chain.versioned(attrs, object, resource.clone()).await?);
             }
@@ -49,8 +60,12 @@ pub(in crate::admission) async fn validate(
             let namespace = chain.existing_namespace()?;
             for params in &all_params {
                 let policy = bound.policy.clone();
-                let evaluate = move |inputs: Inputs<'_>, session: &Session| policy.value.validate(inputs, session);
-                let verdict = chain.evaluate(versioned.inputs(&namespace, params), evaluate).await?;
+                let evaluate = move |inputs: Inputs<'_>, session: &Session| {
+                    policy.value.validate(inputs, session)
+                };
+                let verdict = chain
+                    .evaluate(versioned.inputs(&namespace, params), evaluate)
+                    .await?;
                 results.add(binding, verdict);
             }
         }
@@ -72,7 +87,12 @@ struct Results {
 impl Results {
     /// Applies the actions of a binding.
     fn add(&mut self, binding: &Binding, verdict: Verdict) {
-        let Binding { name, policy, actions, .. } = binding;
+        let Binding {
+            name,
+            policy,
+            actions,
+            ..
+        } = binding;
         for failure in verdict.failures {
             for action in actions {
                 match action.as_str() {
@@ -91,7 +111,10 @@ impl Results {
         for annotation in verdict.audit_annotations {
             match annotation {
                 Ok((key, value)) => {
-                    let values = self.annotations.entry(format!("{policy}/{key}")).or_default();
+                    let values = self
+                        .annotations
+                        .entry(format!("{policy}/{key}"))
+                        .or_default();
                     if !values.contains(&value) {
                         values.push(value);
                     }
@@ -103,12 +126,20 @@ impl Results {
 
     fn deny(&mut self, Binding { name, policy, .. }: &Binding, failure: Failure) {
         self.denial.get_or_insert_with(|| Failure {
-            message: format!("ValidatingAdmissionPolicy '{policy}' with binding '{name}' denied request: {}", failure.message),
+            message: format!(
+                "ValidatingAdmissionPolicy '{policy}' with binding '{name}' denied request: {}",
+                failure.message
+            ),
             ..failure
         });
     }
 
-    fn finish(mut self, chain: &mut Chain<'_>, attrs: &Attributes<'_>, object: &Value) -> Result<(), Status> {
+    fn finish(
+        mut self,
+        chain: &mut Chain<'_>,
+        attrs: &Attributes<'_>,
+        object: &Value,
+    ) -> Result<(), Status> {
         chain.notes.warnings.append(&mut self.warnings);
         for (key, values) in self.annotations {
             chain.annotate(|| (key, values.join(", ")));
@@ -119,7 +150,9 @@ impl Results {
             chain.annotate(|| (key.to_owned(), Value::from(self.audited).to_string()));
         }
         self.denial.map_or(Ok(()), |failure| {
-            let error = attrs.forbidden(object, &failure.message).sent_as(failure.code(), &failure.reason);
+            let error = attrs
+                .forbidden(object, &failure.message)
+                .sent_as(failure.code(), &failure.reason);
             Err(error.with_cause("", failure.message, ""))
         })
     }

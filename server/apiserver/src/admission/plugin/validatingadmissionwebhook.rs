@@ -25,7 +25,11 @@ pub(in crate::admission) async fn validate(
         calls.push(chain.call_webhook(entry, 0, request));
     }
     let mut result = Ok(());
-    for (index, call) in futures_util::future::join_all(calls).await.into_iter().enumerate() {
+    for (index, call) in futures_util::future::join_all(calls)
+        .await
+        .into_iter()
+        .enumerate()
+    {
         let key = format!("validating.webhook.admission.k8s.io/round_0_index_{index}");
         result = result.and(chain.finish_call(call, &key).map(drop));
     }

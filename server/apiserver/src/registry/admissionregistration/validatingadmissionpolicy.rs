@@ -12,12 +12,25 @@ use crate::storage::Txn;
 pub(crate) struct ValidatingAdmissionPolicyStrategy;
 
 impl Strategy for ValidatingAdmissionPolicyStrategy {
-    fn prepare_for_create(&self, registry: &Registry, _request: &Request, object: &mut Value, _txn: &mut Txn) -> Result<(), Status> {
+    fn prepare_for_create(
+        &self,
+        registry: &Registry,
+        _request: &Request,
+        object: &mut Value,
+        _txn: &mut Txn,
+    ) -> Result<(), Status> {
         set_status(registry, object);
         Ok(())
     }
 
-    fn begin_update(&self, registry: &Registry, _request: &Request, old: &Value, new: &mut Value, _txn: &mut Txn) -> Result<(), Status> {
+    fn begin_update(
+        &self,
+        registry: &Registry,
+        _request: &Request,
+        old: &Value,
+        new: &mut Value,
+        _txn: &mut Txn,
+    ) -> Result<(), Status> {
         if old["spec"] != new["spec"] {
             set_status(registry, new);
         }
@@ -26,6 +39,7 @@ impl Strategy for ValidatingAdmissionPolicyStrategy {
 }
 
 fn set_status(registry: &Registry, policy: &mut Value) {
-    policy["status"]["typeChecking"] = check_types(&policy["spec"], &registry.resource_sets.current().scheme);
+    policy["status"]["typeChecking"] =
+        check_types(&policy["spec"], &registry.resource_sets.current().scheme);
     policy["status"]["observedGeneration"] = policy["metadata"]["generation"].clone();
 }

@@ -125,13 +125,22 @@ pub(crate) fn validate_access_review(
         );
     }
     let is_ignored = |name: &str, value: &Value| {
-        let is_empty = value.is_null() || *value == "" || value.as_i64() == Some(0) || *value == json!({}) || *value == json!([]);
+        let is_empty = value.is_null()
+            || *value == ""
+            || value.as_i64() == Some(0)
+            || *value == json!({})
+            || *value == json!([]);
         is_empty || name == "managedFields" || (name == "namespace" && !namespace.is_empty())
     };
-    if review["metadata"].as_object().is_some_and(|metadata| !metadata.iter().all(|(name, value)| is_ignored(name, value))) {
+    if review["metadata"]
+        .as_object()
+        .is_some_and(|metadata| !metadata.iter().all(|(name, value)| is_ignored(name, value)))
+    {
         reject("metadata", &review["metadata"], "must be empty");
     }
-    errors.extend(holdfast_machinery::validation::validate_review_attributes(review));
+    errors.extend(holdfast_machinery::validation::validate_review_attributes(
+        review,
+    ));
     if errors.is_empty() {
         return Ok(());
     }

@@ -65,7 +65,9 @@ fn restrict_update(old: &Value, new: &mut Value, subresource: &str, now: i64) {
         |condition: &Value| condition["type"] == "Approved" || condition["type"] == "Denied";
     for condition in &mut after {
         let previous = before.iter().find(|item| item["type"] == condition["type"]);
-        if let Some(previous) = previous.filter(|previous| subresource == "status" && is_decision(previous)) {
+        if let Some(previous) =
+            previous.filter(|previous| subresource == "status" && is_decision(previous))
+        {
             condition.clone_from(previous);
         }
         for time in ["lastUpdateTime", "lastTransitionTime"] {

@@ -43,7 +43,10 @@ impl Registry {
     pub(crate) async fn create_token(&self, request: &Request) -> Result<RestResponse, Status> {
         let (namespace, name) = (&request.target.namespace, &request.target.name);
         let options = &self.auth_options;
-        let (kind, mut token_request) = (ApiResource::token_request(), request.decode_body_as(TOKEN_REQUEST)?);
+        let (kind, mut token_request) = (
+            ApiResource::token_request(),
+            request.decode_body_as(TOKEN_REQUEST)?,
+        );
         if token_request["spec"]["expirationSeconds"].is_null() {
             token_request["spec"]["expirationSeconds"] = json!(DEFAULT_EXPIRATION);
         }
@@ -51,7 +54,10 @@ impl Registry {
             token_request["metadata"]["namespace"] = json!(namespace);
         }
         request.auth.revalidate(&self.storage).await?;
-        let mut token_request = self.admission.admit_subresource(request, kind, token_request, request.is_dry_run()).await?;
+        let mut token_request = self
+            .admission
+            .admit_subresource(request, kind, token_request, request.is_dry_run())
+            .await?;
         let snapshot = self.storage.snapshot();
         let account = self.get_existing(&snapshot, "serviceaccounts", namespace, name)?;
         let mut seconds = token_request["spec"]["expirationSeconds"]

@@ -40,11 +40,14 @@ impl Registry {
         if !request.target.name.is_empty() {
             check_name(request, object)?;
         }
-        self.admission.authorize_write(request, None, Some(object), &mut txn).await?;
+        self.admission
+            .authorize_write(request, None, Some(object), &mut txn)
+            .await?;
         let base = meta::field(object, "generateName");
         let is_generated = meta::field(object, "name").is_empty() && !base.is_empty();
         if is_generated {
-            let is_taken = |name: &str| self.storage.stored_size(&resource.key(namespace, name)) > 0;
+            let is_taken =
+                |name: &str| self.storage.stored_size(&resource.key(namespace, name)) > 0;
             object["metadata"]["name"] = chain.generate_name(base, is_taken).into();
         }
         let strategy = strategy_for(resource);

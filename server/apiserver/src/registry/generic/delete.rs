@@ -109,10 +109,16 @@ impl DeleteOptions {
     /// Returns the options as policies and webhooks see them.
     pub(super) fn to_value(&self) -> Value {
         fn present<const COUNT: usize>(fields: [(&str, Value); COUNT]) -> Value {
-            fields.into_iter().filter(|(_, value)| !value.is_null()).collect()
+            fields
+                .into_iter()
+                .filter(|(_, value)| !value.is_null())
+                .collect()
         }
         let preconditions = (self.uid.is_some() || self.resource_version.is_some()).then(|| {
-            present([("uid", json!(self.uid)), ("resourceVersion", json!(self.resource_version))])
+            present([
+                ("uid", json!(self.uid)),
+                ("resourceVersion", json!(self.resource_version)),
+            ])
         });
         present([
             ("gracePeriodSeconds", json!(self.grace_period_seconds)),
@@ -202,16 +208,22 @@ impl Registry {
         delete_options: &DeleteOptions,
         txn: &mut Txn,
     ) -> Result<Option<Object>, Status> {
-        self.admission.authorize_write(request, Some(&old.value), None, txn).await?;
+        self.admission
+            .authorize_write(request, Some(&old.value), None, txn)
+            .await?;
         check_preconditions(&request.resource, &old.value, delete_options)?;
         if delete_options.is_eviction {
             charge_disruption_budget(self, &old.value, txn)?;
         } else {
-            let (attrs, mut none) = (chain.attributes(Operation::Delete, Some(old)), Object::default());
+            let (attrs, mut none) = (
+                chain.attributes(Operation::Delete, Some(old)),
+                Object::default(),
+            );
             chain.admit(&attrs, &mut none).await?;
             chain.validate(&attrs, &none).await?;
         }
-        let marked = mark_for_deletion(&request.resource, &old.value, delete_options, request.now());
+        let marked =
+            mark_for_deletion(&request.resource, &old.value, delete_options, request.now());
         Ok(marked.map(|value| Object {
             value,
             managed_fields: old.managed_fields.clone(),

@@ -203,14 +203,21 @@ impl Registry {
         }
         for attempt in 0..MAX_WRITE_ATTEMPTS {
             // A stale read is safe for an internal update: controllers see every change, and then reconcile again.
-            let is_caught_up = attempt > 0 || calls_webhook || matches!(mutation, Mutation::Internal(_));
+            let is_caught_up =
+                attempt > 0 || calls_webhook || matches!(mutation, Mutation::Internal(_));
             let _memory = self.reserve_memory(request, mutation).await?;
             let mut unchanged = None;
             let mut warnings = Vec::new();
             let sent = mutation.decode_body(request, &mut warnings)?;
             chain.begin_attempt(is_caught_up)?;
             match self
-                .plan(request, &mut chain, (mutation, sent), warnings, is_caught_up)
+                .plan(
+                    request,
+                    &mut chain,
+                    (mutation, sent),
+                    warnings,
+                    is_caught_up,
+                )
                 .await
             {
                 Ok(mut plan) if plan.outcome != Outcome::Unchanged && !is_dry_run => {
@@ -245,7 +252,12 @@ impl Registry {
 
     /// Returns the admission chain of a write. Policies and webhooks do not apply to the objects that the server itself
     /// creates and updates, so that they cannot keep it from starting.
-    fn admission_chain<'a>(&'a self, request: &'a Request, mutation: Mutation<'a>, is_dry_run: bool) -> Chain<'a> {
+    fn admission_chain<'a>(
+        &'a self,
+        request: &'a Request,
+        mutation: Mutation<'a>,
+        is_dry_run: bool,
+    ) -> Chain<'a> {
         let (request, has_hooks) = match mutation {
             Mutation::Bind(original, _) => (original, true),
             Mutation::Delete(delete_options) => (request, !delete_options.skips_admission),
@@ -303,27 +315,55 @@ impl Registry {
                 .apply_mutation(request, resource, (mutation, sent), None, &mut warnings)
                 .await?;
             let is_caught_up = is_caught_up && matches!(mutation, Mutation::Create(_));
-            let mut plan = self.plan_create(request, chain, new, warnings, is_caught_up).await?;
+            let mut plan = self
+                .plan_create(request, chain, new, warnings, is_caught_up)
+                .await?;
             drop_applied_nulls(resource, mutation, &mut plan.object.value)?;
             return Ok(plan);
         };
         let (old, mut txn) = (stored.decode_object(resource)?, Txn::default());
         let new = match mutation {
-            Mutation::Delete(delete_options) => self.plan_delete(request, chain, &old, delete_options, &mut txn).await?,
-            _ => Some(self.plan_update(request, chain, (mutation, sent), &old, &mut txn, &mut warnings).await?),
+            Mutation::Delete(delete_options) => {
+                self.plan_delete(request, chain, &old, delete_options, &mut txn)
+                    .await?
+            }
+            _ => Some(
+                self.plan_update(
+                    request,
+                    chain,
+                    (mutation, sent),
+                    &old,
+                    &mut txn,
+                    &mut warnings,
+                )
+                .await?,
+            ),
         };
         let is_client_write = !matches!(mutation, Mutation::Delete(_) | Mutation::Internal(_));
         let (object, outcome) = match new {
             None => (old, Outcome::Deleted),
             Some(mut new) => {
                 let is_same = new.value == old.value
-                    && fieldmanager::equal_ignoring_timestamps(&new.managed_fields, &old.managed_fields)
+                    && fieldmanager::equal_ignoring_timestamps(
+                        &new.managed_fields,
+                        &old.managed_fields,
+                    )
                     && !(is_client_write && self.storage.needs_migration(resource, &key)?);
-                let is_deleted = meta::is_terminating(&new.value) && !is_deletion_pending(resource, &new.value);
+                let is_deleted =
+                    meta::is_terminating(&new.value) && !is_deletion_pending(resource, &new.value);
                 if !is_same && !is_deleted {
-                    strategy_for(resource).begin_update(self, request, &old.value, &mut new.value, &mut txn)?;
+                    strategy_for(resource).begin_update(
+                        self,
+                        request,
+                        &old.value,
+                        &mut new.value,
+                        &mut txn,
+                    )?;
                 }
-                if matches!(mutation, Mutation::Update | Mutation::Patch(_) | Mutation::Apply) {
+                if matches!(
+                    mutation,
+                    Mutation::Update | Mutation::Patch(_) | Mutation::Apply
+                ) {
                     validate_update(request, chain, &old, &new).await?;
                 }
                 if is_same {
@@ -331,7 +371,10 @@ impl Registry {
                 } else if is_deleted {
                     (new, Outcome::Deleted)
                 } else {
-                    chain.charge_quota(&chain.attributes(Operation::Update, Some(&old)), &new.value)?;
+                    chain.charge_quota(
+                        &chain.attributes(Operation::Update, Some(&old)),
+                        &new.value,
+                    )?;
                     (new, Outcome::Updated)
                 }
             }
@@ -358,21 +401,35 @@ impl Registry {
     ) -> Result<Object, Status> {
         let resource = &request.resource;
         let mut new = match mutation {
-            Mutation::Bind(_, binding) => Box::pin(binding::plan(chain, binding, old, request.now())).await?,
+            Mutation::Bind(_, binding) => {
+                Box::pin(binding::plan(chain, binding, old, request.now())).await?
+            }
             _ if request.target.subresource == "scale" => {
-                Box::pin(self.apply_scale_mutation(request, chain, (mutation, sent), old, warnings)).await?
+                Box::pin(self.apply_scale_mutation(request, chain, (mutation, sent), old, warnings))
+                    .await?
             }
             _ => {
-                let mut new = self.apply_mutation(request, resource, (mutation, sent), Some(old), warnings).await?;
+                let mut new = self
+                    .apply_mutation(request, resource, (mutation, sent), Some(old), warnings)
+                    .await?;
                 if matches!(mutation, Mutation::Internal(_)) {
                     return Ok(new);
                 }
-                chain.admit(&chain.attributes(Operation::Update, Some(old)), &mut new).await?;
+                chain
+                    .admit(&chain.attributes(Operation::Update, Some(old)), &mut new)
+                    .await?;
                 new
             }
         };
-        self.admission.authorize_write(request, Some(&old.value), Some(&new.value), txn).await?;
-        warnings.extend(update::before_update(self, request, &old.value, &mut new.value)?);
+        self.admission
+            .authorize_write(request, Some(&old.value), Some(&new.value), txn)
+            .await?;
+        warnings.extend(update::before_update(
+            self,
+            request,
+            &old.value,
+            &mut new.value,
+        )?);
         drop_applied_nulls(resource, mutation, &mut new.value)?;
         Ok(new)
     }
@@ -446,11 +503,19 @@ impl Registry {
 }
 
 /// Runs the validating admission phase for an update, even if it changes nothing.
-async fn validate_update(request: &Request, chain: &mut Chain<'_>, old: &Object, new: &Object) -> Result<(), Status> {
+async fn validate_update(
+    request: &Request,
+    chain: &mut Chain<'_>,
+    old: &Object,
+    new: &Object,
+) -> Result<(), Status> {
     if request.target.subresource != "scale" {
-        return chain.validate(&chain.attributes(Operation::Update, Some(old)), new).await;
+        return chain
+            .validate(&chain.attributes(Operation::Update, Some(old)), new)
+            .await;
     }
-    let [old, new] = [old, new].map(|object| Object::unmanaged(scale::to_scale(&request.resource, &object.value)));
+    let [old, new] = [old, new]
+        .map(|object| Object::unmanaged(scale::to_scale(&request.resource, &object.value)));
     Box::pin(chain.validate(&scale::attributes(chain, &old), &new)).await
 }
 

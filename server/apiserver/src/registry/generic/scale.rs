@@ -60,7 +60,9 @@ impl Registry {
                 warnings,
             )
             .await?;
-        chain.admit(&attributes(chain, &before), &mut desired).await?;
+        chain
+            .admit(&attributes(chain, &before), &mut desired)
+            .await?;
         let replicas = desired.value["spec"]["replicas"].as_i64().unwrap_or(0);
         if let Some(paths) = paths.filter(|_| replicas == i64::from(UNSET_REPLICAS)) {
             return Err(Status::bad_request(format!(

@@ -37,7 +37,8 @@ pub(crate) fn before_update(
         .as_ref()
         .map(|crd| apiextensions::validate_cel_rules(crd, new, Some(old), &mut errors));
     let mut found = ratcheted.unwrap_or_default();
-    if !registry.auth_options.allow_privileged && matches!(subresource, "" | "ephemeralcontainers") {
+    if !registry.auth_options.allow_privileged && matches!(subresource, "" | "ephemeralcontainers")
+    {
         errors.extend(forbid_privileged(resource, new));
     }
     if !errors.is_empty() {

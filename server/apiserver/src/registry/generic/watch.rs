@@ -228,7 +228,7 @@ impl Registry {
                 MIN_TIMEOUT + MIN_TIMEOUT.mul_f64(jitter)
             }
         };
-        let encoder = match request.output.is_protobuf {
+        let encoder = match request.output.is_protobuf() {
             true => Some(ObjectEncoder::new(
                 &resource,
                 request.output.representation == Representation::Metadata,
@@ -459,7 +459,7 @@ impl Watch {
             Ok(batch) => {
                 let mut lines = Vec::new();
                 let prefix = self.prefix.as_bytes();
-                let is_protobuf = self.output.is_protobuf;
+                let is_protobuf = self.output.is_protobuf();
                 if let Err(error) = batch.select(prefix, self.cursor, is_protobuf, &mut lines) {
                     self.fail(&error);
                     return 0;
@@ -647,7 +647,7 @@ impl Watch {
 
     /// Appends an event for an object that is not stored.
     fn write_json_event(&self, event_type: &str, json: &[u8], lines: &mut Vec<u8>) {
-        if !self.output.is_protobuf {
+        if !self.output.is_protobuf() {
             begin_line(event_type, lines);
             lines.extend_from_slice(json);
             end_line(lines);

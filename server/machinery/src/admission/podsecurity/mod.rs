@@ -73,8 +73,11 @@ impl Standard {
     /// Describes the checks that a pod fails, if any.
     pub fn describe_violations(self, pod: &Value) -> Option<String> {
         let violations = self.violations(pod).into_iter();
-        let violations: Vec<_> = violations.map(|one| format!("{} ({})", one.reason, one.detail)).collect();
-        (!violations.is_empty()).then(|| format!("PodSecurity \"{self}\": {}", violations.join(", ")))
+        let violations: Vec<_> = violations
+            .map(|one| format!("{} ({})", one.reason, one.detail))
+            .collect();
+        (!violations.is_empty())
+            .then(|| format!("PodSecurity \"{self}\": {}", violations.join(", ")))
     }
 }
 
@@ -96,7 +99,12 @@ impl Policy {
         let labels: Vec<_> = labels
             .filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.text())))
             .collect();
-        let get = |name: &str| labels.iter().find(|(key, _)| *key == name).map(|(_, value)| *value);
+        let get = |name: &str| {
+            labels
+                .iter()
+                .find(|(key, _)| *key == name)
+                .map(|(_, value)| *value)
+        };
         let mut errors = Vec::new();
         for name in SETTINGS {
             if let Some(value) = get(name)
@@ -131,13 +139,22 @@ impl Policy {
         } else {
             let level = parse_level(value);
             standard.level = level.unwrap_or(fallback);
-            level.map(drop).ok_or("must be one of privileged, baseline, restricted")
+            level
+                .map(drop)
+                .ok_or("must be one of privileged, baseline, restricted")
         }
     }
 }
 
 /// The names of the labels, and of the defaults in the configuration.
-const SETTINGS: [&str; 6] = ["enforce", "enforce-version", "audit", "audit-version", "warn", "warn-version"];
+const SETTINGS: [&str; 6] = [
+    "enforce",
+    "enforce-version",
+    "audit",
+    "audit-version",
+    "warn",
+    "warn-version",
+];
 
 fn parse_level(name: &str) -> Option<Level> {
     match name {
@@ -153,7 +170,10 @@ fn parse_version(name: &str) -> Option<u32> {
         return Some(LATEST);
     }
     let digits = name.strip_prefix("v1.")?;
-    digits.parse().ok().filter(|minor: &u32| minor.to_string() == digits)
+    digits
+        .parse()
+        .ok()
+        .filter(|minor: &u32| minor.to_string() == digits)
 }
 
 /// A `PodSecurityConfiguration`.
@@ -185,7 +205,10 @@ impl Configuration {
         for (name, value) in document.as_object().into_iter().flatten() {
             match name.as_str() {
                 "apiVersion" | "kind" | "defaults" => {}
-                "exemptions" => this.exemptions = Exemptions::deserialize(value).map_err(|error| format!("exemptions: {error}"))?,
+                "exemptions" => {
+                    this.exemptions = Exemptions::deserialize(value)
+                        .map_err(|error| format!("exemptions: {error}"))?
+                }
                 _ => return Err(format!("unknown field {name}")),
             }
         }
@@ -193,7 +216,9 @@ impl Configuration {
             if !SETTINGS.contains(&name.as_str()) {
                 return Err(format!("unknown field defaults.{name}"));
             }
-            this.defaults.set(name, value.text()).map_err(|detail| format!("defaults.{name} {detail}"))?;
+            this.defaults
+                .set(name, value.text())
+                .map_err(|detail| format!("defaults.{name} {detail}"))?;
         }
         Ok(this)
     }
@@ -217,7 +242,9 @@ const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralCo
 
 /// Returns all containers of a pod or a pod template.
 pub fn containers(pod: &Value) -> impl Iterator<Item = &Value> + Clone {
-    CONTAINER_LISTS.into_iter().flat_map(|list| pod["spec"][list].items())
+    CONTAINER_LISTS
+        .into_iter()
+        .flat_map(|list| pod["spec"][list].items())
 }
 
 /// Returns an error for each privileged container of a pod or a workload, for `--allow-privileged=false`.
@@ -232,7 +259,11 @@ pub fn forbid_privileged(resource: &ApiResource, object: &Value) -> Vec<FieldErr
         for (index, container) in spec[list].items().iter().enumerate() {
             if container["securityContext"]["privileged"] == true {
                 let path = format!("{prefix}spec.{list}[{index}].securityContext.privileged");
-                errors.push(FieldError::new(path, ErrorType::Forbidden, "disallowed by cluster policy"));
+                errors.push(FieldError::new(
+                    path,
+                    ErrorType::Forbidden,
+                    "disallowed by cluster policy",
+                ));
             }
         }
     }

@@ -202,7 +202,9 @@ impl Validator {
         if let Err(error) = outcome {
             self.is_stopped = error.is_fatal();
             return failed(match error {
-                cel::EvalError::Error(_) | cel::EvalError::NeedsAuthorization(_) => format!("{error} evaluating rule: {name}"),
+                cel::EvalError::Error(_) | cel::EvalError::NeedsAuthorization(_) => {
+                    format!("{error} evaluating rule: {name}")
+                }
                 cel::EvalError::NoOverload => format!(
                     "'{error}': call arguments did not match a supported operator, function or macro signature for rule: {name}"
                 ),

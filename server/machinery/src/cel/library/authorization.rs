@@ -58,10 +58,25 @@ pub(super) static ALL: &[Function] = &[
         [_, Str(resource)] if resource.trim().is_empty() => Err("resource must not be empty".into()),
         [Authorizer(check), Str(resource)] => meter.alloc(Check { resource, ..*check }).map(Authorizer)),
     setter!("group", ".(authorizer,string)groupcheck", Unit, group),
-    setter!("subresource", ".(resourcecheck,string)resourcecheck", Unit, subresource),
-    setter!("namespace", ".(resourcecheck,string)resourcecheck", Unit, namespace),
+    setter!(
+        "subresource",
+        ".(resourcecheck,string)resourcecheck",
+        Unit,
+        subresource
+    ),
+    setter!(
+        "namespace",
+        ".(resourcecheck,string)resourcecheck",
+        Unit,
+        namespace
+    ),
     setter!("name", ".(resourcecheck,string)resourcecheck", Unit, name),
-    setter!("fieldSelector", ".(resourcecheck,string)resourcecheck", Scan(1), field_selector),
+    setter!(
+        "fieldSelector",
+        ".(resourcecheck,string)resourcecheck",
+        Scan(1),
+        field_selector
+    ),
     // No authorizer is given label selectors. They can only narrow a request, so the check is stricter without them.
     function!("labelSelector", ".(resourcecheck,string)resourcecheck", Scan(1), |_| [check @ Authorizer(_), Str(_)] => Ok(check)),
     function!("check", "pathcheck resourcecheck: .($,string)decision", Authorize, |meter| [Authorizer(check), Str(verb)] => decide(meter, Check { verb, ..*check })),

@@ -234,11 +234,16 @@ fn claim(claim: &mut Object, stored_spec: Option<&Object>) {
     let (old, new) = ("dataSource", "dataSourceRef");
     let is_stored = |name: &str| stored_spec.is_some_and(|spec| spec.contains_key(name));
     // References to other namespaces are a disabled feature.
-    if !is_stored(new) && object_at(spec, new).is_some_and(|source| !str_at(source, "namespace").is_empty()) {
+    if !is_stored(new)
+        && object_at(spec, new).is_some_and(|source| !str_at(source, "namespace").is_empty())
+    {
         spec.remove(new);
     }
     let is_supported = |source: &Object| {
-        matches!((str_at(source, "apiGroup"), str_at(source, "kind")), ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+        matches!(
+            (str_at(source, "apiGroup"), str_at(source, "kind")),
+            ("", "PersistentVolumeClaim") | ("snapshot.storage.k8s.io", "VolumeSnapshot")
+        )
     };
     match (object_at(spec, old).cloned(), object_at(spec, new).cloned()) {
         (Some(source), None) if !is_supported(&source) && !is_stored(old) && !is_stored(new) => {

@@ -33,16 +33,28 @@ fn parse(path: &str) -> Vec<Step> {
 
 static PATHS: LazyLock<HashMap<String, Vec<Vec<Step>>>> = LazyLock::new(|| {
     let text = include_str!("../../../data/disabled_fields.yaml");
-    let File { pod_specs, pod_spec, mut kinds } = serde_saphyr::from_str(text).expect("the embedded disabled_fields.yaml is valid");
+    let File {
+        pod_specs,
+        pod_spec,
+        mut kinds,
+    } = serde_saphyr::from_str(text).expect("the embedded disabled_fields.yaml is valid");
     for (kind, prefix) in pod_specs {
-        kinds.entry(kind).or_default().extend(pod_spec.iter().map(|path| format!("{prefix}.{path}")));
+        kinds
+            .entry(kind)
+            .or_default()
+            .extend(pod_spec.iter().map(|path| format!("{prefix}.{path}")));
     }
-    kinds.into_iter().map(|(kind, paths)| (kind, paths.iter().map(|path| parse(path)).collect())).collect()
+    kinds
+        .into_iter()
+        .map(|(kind, paths)| (kind, paths.iter().map(|path| parse(path)).collect()))
+        .collect()
 });
 
 /// Removes the fields of disabled features from `new`, except those that `old` uses.
 pub(super) fn drop_fields(resource: &ApiResource, new: &mut Value, old: &Value) {
-    let paths = PATHS.get(&resource.kind).filter(|_| resource.custom.is_none());
+    let paths = PATHS
+        .get(&resource.kind)
+        .filter(|_| resource.custom.is_none());
     for path in paths.into_iter().flatten() {
         if exists(new, path) && !exists(old, path) {
             remove(new, path);
@@ -54,8 +66,12 @@ fn exists(value: &Value, path: &[Step]) -> bool {
     match (path.split_first(), value) {
         (_, Value::Null) => false,
         (None, _) => true,
-        (Some((Step::Fields(names), rest)), _) => names.iter().any(|name| exists(&value[name.as_str()], rest)),
-        (Some((Step::Children, rest)), Value::Object(entries)) => entries.values().any(|entry| exists(entry, rest)),
+        (Some((Step::Fields(names), rest)), _) => {
+            names.iter().any(|name| exists(&value[name.as_str()], rest))
+        }
+        (Some((Step::Children, rest)), Value::Object(entries)) => {
+            entries.values().any(|entry| exists(entry, rest))
+        }
         (Some((Step::Children, rest)), _) => value.items().iter().any(|item| exists(item, rest)),
     }
 }
@@ -70,8 +86,12 @@ fn remove(value: &mut Value, path: &[Step]) {
                 }
             }
         }
-        (Some((Step::Children, rest)), Value::Object(entries)) => entries.values_mut().for_each(|entry| remove(entry, rest)),
-        (Some((Step::Children, rest)), Value::Array(items)) => items.iter_mut().for_each(|item| remove(item, rest)),
+        (Some((Step::Children, rest)), Value::Object(entries)) => {
+            entries.values_mut().for_each(|entry| remove(entry, rest))
+        }
+        (Some((Step::Children, rest)), Value::Array(items)) => {
+            items.iter_mut().for_each(|item| remove(item, rest))
+        }
         _ => {}
     }
 }
@@ -84,7 +104,9 @@ mod tests {
 
     #[test]
     fn a_disabled_field_is_kept_only_if_the_stored_object_has_it() {
-        let leases = Scheme::builtin().find_kind("coordination.k8s.io", "v1", "Lease").unwrap();
+        let leases = Scheme::builtin()
+            .find_kind("coordination.k8s.io", "v1", "Lease")
+            .unwrap();
         let lease = json!({ "spec": { "strategy": "OldestEmulationVersion" } });
         for (old, expected) in [(&Value::Null, &json!({ "spec": {} })), (&lease, &lease)] {
             let mut new = lease.clone();

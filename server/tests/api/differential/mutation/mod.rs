@@ -18,13 +18,22 @@ use serde_json::{Value, json};
 
 use self::cases::{Case, Generator};
 use self::outcome::{Outcome, normalized_object};
+use super::inventory::CONNECTIONS;
 use super::upstream::Upstream;
 use super::{recorded, save_recording};
 use crate::harness::Api;
 use crate::http_client::{Connection, Response, get, post, put};
 
 /// In this order, because a LimitRange or a quota affects the objects after it.
-const FILES: [&str; 7] = ["pods", "workloads", "storage", "networking", "access", "devices", "cluster"];
+const FILES: [&str; 7] = [
+    "pods",
+    "workloads",
+    "storage",
+    "networking",
+    "access",
+    "devices",
+    "cluster",
+];
 
 /// The outcomes of all requests, by their descriptions.
 type Outcomes = BTreeMap<String, Outcome>;
@@ -56,12 +65,18 @@ fn seeds() -> Vec<Seed> {
 
 fn resource_of(object: &Value) -> &'static ApiResource {
     let mut resources = Scheme::builtin().all().iter();
-    resources.find(|resource| object["kind"] == resource.kind && object["apiVersion"] == resource.api_version()).unwrap()
+    resources
+        .find(|resource| {
+            object["kind"] == resource.kind && object["apiVersion"] == resource.api_version()
+        })
+        .unwrap()
 }
 
 fn merge(object: &mut Value, patch: &Value) {
     match patch {
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| merge(&mut object[name], value)),
+        Value::Object(fields) => fields
+            .iter()
+            .for_each(|(name, value)| merge(&mut object[name], value)),
         _ => *object = patch.clone(),
     }
 }
@@ -78,60 +93,137 @@ struct Session<'a> {
 impl Session<'_> {
     fn run(&mut self, seed: &Seed) {
         let resource = resource_of(&seed.object);
-        let prefix = if resource.group.is_empty() { "api" } else { "apis" };
-        let namespace = if resource.namespaced { "namespaces/default/" } else { "" };
-        let collection = format!("/{prefix}/{}/{namespace}{}", resource.api_version(), resource.plural);
-        let name = seed.object["metadata"]["name"].as_str().unwrap_or("unnamed");
-        let (path, title) = (format!("{collection}/{name}"), format!("{} {name}", resource.kind));
+        let prefix = if resource.group.is_empty() {
+            "api"
+        } else {
+            "apis"
+        };
+        let namespace = if resource.namespaced {
+            "namespaces/default/"
+        } else {
+            ""
+        };
+        let collection = format!(
+            "/{prefix}/{}/{namespace}{}",
+            resource.api_version(),
+            resource.plural
+        );
+        let name = seed.object["metadata"]["name"]
+            .as_str()
+            .unwrap_or("unnamed");
+        let (path, title) = (
+            format!("{collection}/{name}"),
+            format!("{} {name}", resource.kind),
+        );
         let scope = format!("{}/{}", resource.api_version(), resource.kind);
 
-        let cases = self.generator.cases(&scope, &seed.object, seed.siblings, |name| name != "status");
-        self.send_all(&format!("{title} create"), post, &collection, &seed.object, cases.iter());
-        if !resource.is_stored() || !self.store(&format!("{title} create"), post, &collection, &seed.object) {
+        let cases = self
+            .generator
+            .cases(&scope, &seed.object, seed.siblings, |name| name != "status");
+        self.send_all(
+            &format!("{title} create"),
+            post,
+            &collection,
+            &seed.object,
+            cases.iter(),
+        );
+        if !resource.is_stored()
+            || !self.store(&format!("{title} create"), post, &collection, &seed.object)
+        {
             return;
         }
         for (subresource, body) in &seed.subresources {
-            self.run_subresource(seed, &format!("{title} {subresource}"), &path, subresource, body);
+            self.run_subresource(
+                seed,
+                &format!("{title} {subresource}"),
+                &path,
+                subresource,
+                body,
+            );
         }
         let stored = self.connection.call(&get(&path)).unwrap().ok(200);
-        self.send_all(&format!("{title} update"), put, &path, &stored, cases.iter().filter(|case| case.is_for_update));
+        self.send_all(
+            &format!("{title} update"),
+            put,
+            &path,
+            &stored,
+            cases.iter().filter(|case| case.is_for_update),
+        );
     }
 
-    fn run_subresource(&mut self, seed: &Seed, title: &str, object_path: &str, subresource: &str, body: &Value) {
+    fn run_subresource(
+        &mut self,
+        seed: &Seed,
+        title: &str,
+        object_path: &str,
+        subresource: &str,
+        body: &Value,
+    ) {
         let path = format!("{object_path}/{subresource}");
-        let scope = format!("{}/{}/{subresource}", seed.object["apiVersion"], seed.object["kind"]);
+        let scope = format!(
+            "{}/{}/{subresource}",
+            seed.object["apiVersion"], seed.object["kind"]
+        );
         if body["kind"].is_string() {
-            let cases = self.generator.cases(&scope, body, false, |name| name != "status");
+            let cases = self
+                .generator
+                .cases(&scope, body, false, |name| name != "status");
             let method: Method = if subresource == "scale" { put } else { post };
             return self.send_all(title, method, &path, body, cases.iter());
         }
         let mut typed = body.clone();
-        merge(&mut typed, &json!({ "apiVersion": seed.object["apiVersion"], "kind": seed.object["kind"] }));
-        let cases = self.generator.cases(&scope, &typed, false, |name| body.get(name).is_some());
+        merge(
+            &mut typed,
+            &json!({ "apiVersion": seed.object["apiVersion"], "kind": seed.object["kind"] }),
+        );
+        let cases = self
+            .generator
+            .cases(&scope, &typed, false, |name| body.get(name).is_some());
         let mut object = self.connection.call(&get(object_path)).unwrap().ok(200);
         merge(&mut object, body);
         self.send_all(title, put, &path, &object, cases.iter());
         if self.store(title, put, &path, &object) {
             let stored = self.connection.call(&get(object_path)).unwrap().ok(200);
-            self.send_all(&format!("{title}-again"), put, &path, &stored, cases.iter().filter(|case| case.is_for_update));
+            self.send_all(
+                &format!("{title}-again"),
+                put,
+                &path,
+                &stored,
+                cases.iter().filter(|case| case.is_for_update),
+            );
         }
     }
 
     fn call(&mut self, method: Method, path: &str, body: &Value) -> Response {
-        self.connection.call(&method(path.to_owned(), body)).unwrap()
+        self.connection
+            .call(&method(path.to_owned(), body))
+            .unwrap()
     }
 
     /// Sends the body unchanged and with each mutation, as dry runs.
-    fn send_all<'c>(&mut self, title: &str, method: Method, path: &str, body: &Value, cases: impl Iterator<Item = &'c Case>) {
+    fn send_all<'c>(
+        &mut self,
+        title: &str,
+        method: Method,
+        path: &str,
+        body: &Value,
+        cases: impl Iterator<Item = &'c Case>,
+    ) {
         let path = format!("{path}?dryRun=All");
         let response = self.call(method, &path, body);
-        self.outcomes.insert(format!("{title} / seed"), Outcome::new(&response, &json!({})));
+        self.outcomes.insert(
+            format!("{title} / seed"),
+            Outcome::new(&response, &json!({})),
+        );
         let baseline = normalized_object(&response);
         for case in cases {
             let mut body = body.clone();
             case.apply(&mut body);
             let outcome = Outcome::new(&self.call(method, &path, &body), &baseline);
-            self.outcomes.insert(format!("{title} {} {}", case.pointer, case.mutation), outcome);
+            self.outcomes.insert(
+                format!("{title} {} {}", case.pointer, case.mutation),
+                outcome,
+            );
         }
     }
 
@@ -139,7 +231,10 @@ impl Session<'_> {
         let outcome = Outcome::new(&self.call(method, path, body), &json!({}));
         let is_stored = outcome.is_accepted();
         self.outcomes.insert(format!("{title} / stored"), outcome);
-        if ["APIService", "CustomResourceDefinition", "FlowSchema"].iter().any(|kind| body["kind"] == *kind) {
+        if ["APIService", "CustomResourceDefinition", "FlowSchema"]
+            .iter()
+            .any(|kind| body["kind"] == *kind)
+        {
             std::thread::sleep(self.settle_time);
         }
         is_stored
@@ -167,27 +262,72 @@ fn check(expected: &Outcomes) {
     let (mut found, mut report) = (BTreeSet::new(), String::new());
     for (title, expected) in expected {
         let is_seed = title.ends_with("/ seed") && !expected.is_accepted();
-        let difference = actual.get(title).map_or(Some("unsent"), |actual| expected.difference(actual));
+        let difference = actual
+            .get(title)
+            .map_or(Some("unsent"), |actual| expected.difference(actual));
         if let Some(difference) = difference.or(is_seed.then_some("invalid")) {
             found.insert(format!("{difference} {title}"));
-            writeln!(report, "{difference} {title}\n  expected {}\n  actual   {}", json!(expected), json!(actual.get(title))).unwrap();
+            writeln!(
+                report,
+                "{difference} {title}\n  expected {}\n  actual   {}",
+                json!(expected),
+                json!(actual.get(title))
+            )
+            .unwrap();
         }
     }
-    let rejected = expected.values().filter(|outcome| !outcome.is_accepted()).count();
-    eprintln!("{} requests, of which kube-apiserver rejects {rejected}; {} differences", expected.len(), found.len());
+    let rejected = expected
+        .values()
+        .filter(|outcome| !outcome.is_accepted())
+        .count();
+    eprintln!(
+        "{} requests, of which kube-apiserver rejects {rejected}; {} differences",
+        expected.len(),
+        found.len()
+    );
     let report_path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mutation-differences.txt");
     std::fs::write(&report_path, report).unwrap();
 
     let known = std::fs::read_to_string(directory().join("differences.txt")).unwrap();
-    let known: Vec<_> = known.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
-    let patterns = regex::RegexSet::new(known.iter().map(|pattern| format!("^{pattern}$"))).unwrap();
-    let unknown: Vec<_> = found.iter().filter(|line| !patterns.is_match(line)).collect();
-    assert!(unknown.is_empty(), "{} new differences, see {}: {:#?}", unknown.len(), report_path.display(), &unknown[..unknown.len().min(20)]);
-    let matched: BTreeSet<_> = found.iter().flat_map(|line| patterns.matches(line)).collect();
-    let obsolete: Vec<_> = known.iter().enumerate().filter(|(index, _)| !matched.contains(index)).collect();
-    assert!(obsolete.is_empty(), "remove from differences.txt: {obsolete:#?}");
-    let unrecorded: Vec<_> = actual.keys().filter(|title| !expected.contains_key(*title)).take(20).collect();
-    assert!(unrecorded.is_empty(), "new fields or seeds; run `make compare-api RECORD=1`: {unrecorded:#?}");
+    let known: Vec<_> = known
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .collect();
+    let patterns =
+        regex::RegexSet::new(known.iter().map(|pattern| format!("^{pattern}$"))).unwrap();
+    let unknown: Vec<_> = found
+        .iter()
+        .filter(|line| !patterns.is_match(line))
+        .collect();
+    assert!(
+        unknown.is_empty(),
+        "{} new differences, see {}: {:#?}",
+        unknown.len(),
+        report_path.display(),
+        &unknown[..unknown.len().min(20)]
+    );
+    let matched: BTreeSet<_> = found
+        .iter()
+        .flat_map(|line| patterns.matches(line))
+        .collect();
+    let obsolete: Vec<_> = known
+        .iter()
+        .enumerate()
+        .filter(|(index, _)| !matched.contains(index))
+        .collect();
+    assert!(
+        obsolete.is_empty(),
+        "remove from differences.txt: {obsolete:#?}"
+    );
+    let unrecorded: Vec<_> = actual
+        .keys()
+        .filter(|title| !expected.contains_key(*title))
+        .take(20)
+        .collect();
+    assert!(
+        unrecorded.is_empty(),
+        "new fields or seeds; run `make compare-api RECORD=1`: {unrecorded:#?}"
+    );
 }
 
 #[test]
@@ -209,13 +349,26 @@ fn mutated_objects_match_the_recording() {
 fn every_writable_kind_and_subresource_has_a_seed() {
     let seeds = seeds();
     let mut missing = Vec::new();
-    for resource in Scheme::builtin().all().iter().filter(|resource| resource.supports_verb("create")) {
-        let seeds: Vec<_> = seeds.iter().filter(|seed| std::ptr::eq(resource_of(&seed.object), &**resource)).collect();
+    for resource in Scheme::builtin()
+        .all()
+        .iter()
+        .filter(|resource| resource.supports_verb("create"))
+    {
+        let seeds: Vec<_> = seeds
+            .iter()
+            .filter(|seed| std::ptr::eq(resource_of(&seed.object), &**resource))
+            .collect();
         // A Binding is tested as a subresource.
-        missing.extend((seeds.is_empty() && resource.kind != "Binding").then(|| resource.kind.clone()));
+        missing.extend(
+            (seeds.is_empty() && resource.kind != "Binding").then(|| resource.kind.clone()),
+        );
         for subresource in &resource.subresources {
-            let is_connect = ["attach", "exec", "log", "portforward", "proxy"].contains(&subresource.name.as_str());
-            if !is_connect && !seeds.iter().any(|seed| seed.subresources.contains_key(&subresource.name)) {
+            let is_connect = CONNECTIONS.contains(&subresource.name.as_str());
+            if !is_connect
+                && !seeds
+                    .iter()
+                    .any(|seed| seed.subresources.contains_key(&subresource.name))
+            {
                 missing.push(format!("{}/{}", resource.kind, subresource.name));
             }
         }

@@ -9,8 +9,17 @@ use crate::http_client::Response;
 
 /// Fields that a server allocates, or takes from its clock. Only their presence is compared.
 const VOLATILE: [&str; 11] = [
-    "clusterIP", "clusterIPs", "creationTimestamp", "expirationTimestamp", "healthCheckNodePort", "lastPhaseTransitionTime",
-    "lastTransitionTime", "lastUpdateTime", "nodePort", "timeAdded", "token",
+    "clusterIP",
+    "clusterIPs",
+    "creationTimestamp",
+    "expirationTimestamp",
+    "healthCheckNodePort",
+    "lastPhaseTransitionTime",
+    "lastTransitionTime",
+    "lastUpdateTime",
+    "nodePort",
+    "timeAdded",
+    "token",
 ];
 
 /// Names in upstream's field paths that are not those of the schema. Holdfast reports the names of the schema.
@@ -37,16 +46,31 @@ pub(super) struct Outcome {
 
 impl Outcome {
     pub(super) fn new(response: &Response, baseline: &Value) -> Self {
-        let mut outcome = Self { code: response.status, ..Self::default() };
+        let mut outcome = Self {
+            code: response.status,
+            ..Self::default()
+        };
         if outcome.is_accepted() {
-            diff("", baseline, &normalized_object(response), &mut outcome.changes);
+            diff(
+                "",
+                baseline,
+                &normalized_object(response),
+                &mut outcome.changes,
+            );
             return outcome;
         }
         let status: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         let causes = status["details"]["causes"].as_array().into_iter().flatten();
-        outcome.fields = causes.filter_map(|cause| cause["field"].as_str()).map(normalized_path).collect();
-        let message = status["details"]["causes"][0]["message"].as_str().or(status["message"].as_str()).unwrap_or_default();
-        outcome.message = message[message.ceil_char_boundary(message.len().saturating_sub(100))..].to_owned();
+        outcome.fields = causes
+            .filter_map(|cause| cause["field"].as_str())
+            .map(normalized_path)
+            .collect();
+        let message = status["details"]["causes"][0]["message"]
+            .as_str()
+            .or(status["message"].as_str())
+            .unwrap_or_default();
+        outcome.message =
+            message[message.ceil_char_boundary(message.len().saturating_sub(100))..].to_owned();
         outcome
     }
 
@@ -57,7 +81,12 @@ impl Outcome {
     /// Names the way in which `actual` differs from this outcome.
     pub(super) fn difference(&self, actual: &Self) -> Option<&'static str> {
         // Upstream often reports an error on the parent of a field, and Holdfast sometimes does.
-        let is_reported = |field: &String| actual.fields.iter().any(|other| field.starts_with(other) || other.starts_with(field));
+        let is_reported = |field: &String| {
+            actual
+                .fields
+                .iter()
+                .any(|other| field.starts_with(other) || other.starts_with(field))
+        };
         match (self.is_accepted(), actual.is_accepted()) {
             (false, true) => Some("accepted"),
             (true, false) => Some("rejected"),
@@ -70,16 +99,27 @@ impl Outcome {
 
 /// Removes subscripts, and differences in spelling.
 fn normalized_path(path: &str) -> String {
-    let parts = path.split('[').enumerate().map(|(index, part)| if index == 0 { part } else { part.split_once(']').map_or("", |(_, rest)| rest) });
+    let parts = path.split('[').enumerate().map(|(index, part)| {
+        if index == 0 {
+            part
+        } else {
+            part.split_once(']').map_or("", |(_, rest)| rest)
+        }
+    });
     let path = parts.collect::<String>().to_lowercase();
     let path = path[..path.len().min(200)].to_owned();
-    MISNOMERS.iter().fold(path, |path, (misnomer, name)| path.replace(misnomer, name))
+    MISNOMERS
+        .iter()
+        .fold(path, |path, (misnomer, name)| path.replace(misnomer, name))
 }
 
 /// Returns the object in a response, without what differs between servers.
 pub(super) fn normalized_object(response: &Response) -> Value {
     let mut object = response.json();
-    let uid = object["metadata"]["uid"].as_str().unwrap_or("no UID").to_owned();
+    let uid = object["metadata"]["uid"]
+        .as_str()
+        .unwrap_or("no UID")
+        .to_owned();
     let kind = object["kind"].as_str().unwrap_or_default().to_owned();
     let mut remove = |parent: &str, names: &[&str]| {
         if let Some(Value::Object(fields)) = object.pointer_mut(parent) {
@@ -101,7 +141,9 @@ pub(super) fn normalized_object(response: &Response) -> Value {
 fn mask(value: &mut Value, uid: &str) {
     match value {
         Value::String(text) if text == uid => *value = json!("UID"),
-        Value::String(text) if text.starts_with("kube-api-access-") => *value = json!("kube-api-access"),
+        Value::String(text) if text.starts_with("kube-api-access-") => {
+            *value = json!("kube-api-access")
+        }
         Value::String(text) if text.len() > 299 => *value = json!(format!("{} bytes", text.len())),
         Value::Array(items) => items.iter_mut().for_each(|item| mask(item, uid)),
         Value::Object(fields) => {
@@ -121,13 +163,26 @@ fn diff(pointer: &str, old: &Value, new: &Value, changes: &mut BTreeMap<String, 
     match (old, new) {
         _ if old == new => {}
         (Value::Object(before), Value::Object(after)) => {
-            for name in before.keys().chain(after.keys().filter(|name| !before.contains_key(*name))) {
-                diff(&format!("{pointer}/{name}"), &old[name], &new[name], changes);
+            for name in before
+                .keys()
+                .chain(after.keys().filter(|name| !before.contains_key(*name)))
+            {
+                diff(
+                    &format!("{pointer}/{name}"),
+                    &old[name],
+                    &new[name],
+                    changes,
+                );
             }
         }
         (Value::Array(before), Value::Array(after)) => {
             for index in 0..before.len().max(after.len()) {
-                diff(&format!("{pointer}/{index}"), &old[index], &new[index], changes);
+                diff(
+                    &format!("{pointer}/{index}"),
+                    &old[index],
+                    &new[index],
+                    changes,
+                );
             }
         }
         _ => drop(changes.insert(pointer.to_owned(), new.clone())),

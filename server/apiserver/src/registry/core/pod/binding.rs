@@ -41,12 +41,22 @@ impl Registry {
 }
 
 /// Admits a Binding, and returns the pod with it applied.
-pub(crate) async fn plan(chain: &mut Chain<'_>, binding: &Value, old: &Object, now: i64) -> Result<Object, Status> {
-    let binding = chain.admit_body(meta::builtin("", "v1", "bindings"), binding.clone()).await?;
+pub(crate) async fn plan(
+    chain: &mut Chain<'_>,
+    binding: &Value,
+    old: &Object,
+    now: i64,
+) -> Result<Object, Status> {
+    let binding = chain
+        .admit_body(meta::builtin("", "v1", "bindings"), binding.clone())
+        .await?;
     let target = &binding["target"];
     if target["name"].text().is_empty() || !matches!(target["kind"].text(), "" | "Node") {
         // Upstream uses this status code too.
-        return Err(Status::new(Reason::Unknown, "a pod can only be bound to a Node, by its name"));
+        return Err(Status::new(
+            Reason::Unknown,
+            "a pod can only be bound to a Node, by its name",
+        ));
     }
     check_unbound(&old.value, meta::field(&old.value, "name"))?;
     let mut new = old.clone();
@@ -68,7 +78,11 @@ pub(crate) async fn plan(chain: &mut Chain<'_>, binding: &Value, old: &Object, n
     if let Some(status) = pod["status"].as_object_mut() {
         status.remove("nominatedNodeName");
     }
-    meta::set_condition(pod, json!({ "type": "PodScheduled", "status": "True" }), now);
+    meta::set_condition(
+        pod,
+        json!({ "type": "PodScheduled", "status": "True" }),
+        now,
+    );
     Ok(new)
 }
 

@@ -24,8 +24,12 @@ impl Registry {
         ensure_namespace(&request.resource, &request.target.namespace, &mut eviction)?;
         // The transaction compares only the budgets that this member knows, so it must know all of them.
         self.storage.read_barrier().await?;
-        let is_dry_run = request.is_dry_run() || !eviction["deleteOptions"]["dryRun"].items().is_empty();
-        let eviction = self.admission.admit_subresource(request, ApiResource::eviction(), eviction, is_dry_run).await?;
+        let is_dry_run =
+            request.is_dry_run() || !eviction["deleteOptions"]["dryRun"].items().is_empty();
+        let eviction = self
+            .admission
+            .admit_subresource(request, ApiResource::eviction(), eviction, is_dry_run)
+            .await?;
         if meta::field(&eviction, "name") != request.target.name {
             return Err(Status::bad_request(
                 "name in URL does not match name in Eviction object",

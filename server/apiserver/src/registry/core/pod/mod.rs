@@ -67,11 +67,24 @@ fn preserve_status(old: &Value, new: &mut Value) {
             new[name] = old[name].clone();
         }
     };
-    for name in ["extendedResourceClaimStatus", "observedGeneration", "resourceClaimStatuses"] {
+    for name in [
+        "extendedResourceClaimStatus",
+        "observedGeneration",
+        "resourceClaimStatuses",
+    ] {
         keep(old, new, name);
     }
-    let before: HashMap<&str, &Value> = old["conditions"].items().iter().map(|condition| (condition["type"].text(), condition)).collect();
-    for condition in new.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten() {
+    let before: HashMap<&str, &Value> = old["conditions"]
+        .items()
+        .iter()
+        .map(|condition| (condition["type"].text(), condition))
+        .collect();
+    for condition in new
+        .get_mut("conditions")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
         if let Some(before) = before.get(condition["type"].text()) {
             keep(before, condition, "observedGeneration");
         }
