@@ -47,7 +47,7 @@
 - {group: apps, kind: StatefulSet, plural: statefulsets, names: label, shortNames: [sts], categories: [all], countsGenerations: true, subresources: [{name: scale, group: autoscaling, version: v1, kind: Scale}, {name: status}]}
 
 # Shares its storage with core events.
-- {group: events.k8s.io, kind: Event, plural: events, shortNames: [ev], names: path, createsOnUpdate: true, ttl: 3600, storedAs: {group: "", version: v1}, selectable: [reason, regarding.apiVersion, regarding.fieldPath, regarding.kind, regarding.name, regarding.namespace, regarding.resourceVersion, regarding.uid, reportingController, type]}
+- {group: events.k8s.io, kind: Event, plural: events, shortNames: [ev], createsOnUpdate: true, ttl: 3600, storedAs: {group: "", version: v1}, selectable: [reason, regarding.apiVersion, regarding.fieldPath, regarding.kind, regarding.name, regarding.namespace, regarding.resourceVersion, regarding.uid, reportingController, type]}
 
 - {group: authentication.k8s.io, kind: SelfSubjectReview, plural: selfsubjectreviews, namespaced: false, verbs: [create]}
 - {group: authentication.k8s.io, kind: TokenReview, plural: tokenreviews, namespaced: false, verbs: [create]}
@@ -73,7 +73,7 @@
 - {group: networking.k8s.io, kind: NetworkPolicy, plural: networkpolicies, shortNames: [netpol], countsGenerations: true}
 - {group: networking.k8s.io, kind: ServiceCIDR, plural: servicecidrs, namespaced: false, subresources: [{name: status}]}
 
-- {group: policy, kind: PodDisruptionBudget, plural: poddisruptionbudgets, shortNames: [pdb], needsVersion: true, countsGenerations: true, subresources: [{name: status}]}
+- {group: policy, kind: PodDisruptionBudget, plural: poddisruptionbudgets, names: path, shortNames: [pdb], needsVersion: true, countsGenerations: true, subresources: [{name: status}]}
 
 - {group: rbac.authorization.k8s.io, kind: ClusterRoleBinding, plural: clusterrolebindings, namespaced: false, names: path, createsOnUpdate: true}
 - {group: rbac.authorization.k8s.io, kind: ClusterRole, plural: clusterroles, namespaced: false, names: path, createsOnUpdate: true}

@@ -80,7 +80,7 @@ autoscaling.v2.ContainerResourceMetricSource: {objects: [target]}
 autoscaling.v2.ContainerResourceMetricStatus: {objects: [current]}
 autoscaling.v2.ExternalMetricSource: {objects: [metric, target]}
 autoscaling.v2.ExternalMetricStatus: {objects: [metric, current]}
-autoscaling.v2.HPAScalingRules: {kept: [stabilizationWindowSeconds, selectPolicy]}
+autoscaling.v2.HPAScalingRules: {kept: [stabilizationWindowSeconds, selectPolicy, policies]}
 autoscaling.v2.HorizontalPodAutoscaler: {objects: [metadata, spec, status]}
 autoscaling.v2.HorizontalPodAutoscalerCondition: {kept: [observedGeneration]}
 autoscaling.v2.HorizontalPodAutoscalerSpec: {kept: [minReplicas], objects: [scaleTargetRef]}

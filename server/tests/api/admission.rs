@@ -576,3 +576,19 @@ fn a_volume_attributes_class_is_deleted_once_no_claim_uses_it() {
     api.send(&delete(format!("{claims}/a"))).ok(200);
     api.wait_until_gone(&format!("{classes}/used"));
 }
+
+/// kube-apiserver also rejects this, but with status 500.
+#[test]
+fn an_ephemeral_container_may_only_use_mountable_secrets() {
+    let api = Api::start();
+    let account = json!({ "metadata": { "name": "limited", "annotations": { "kubernetes.io/enforce-mountable-secrets": "true" } } });
+    api.create("/api/v1/namespaces/default/serviceaccounts", &account);
+    let mut pod = pod("limited");
+    pod["spec"]["serviceAccountName"] = json!("limited");
+    api.create(PODS, &pod);
+    let container = json!({ "name": "debug", "image": "debug", "envFrom": [{ "secretRef": { "name": "other" } }] });
+    let body = json!({ "spec": { "ephemeralContainers": [container] } }).to_string();
+    let request = patch(MERGE, format!("{}/limited/ephemeralcontainers", PODS), body);
+    api.send(&request)
+        .assert_error_contains(403, "Forbidden", "does not reference that secret");
+}

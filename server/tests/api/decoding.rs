@@ -34,6 +34,13 @@ fn prepare(manifest: &Manifest, object: &mut Value) {
     if manifest.resource.namespaced {
         object["metadata"]["namespace"] = json!("fuzz");
     }
+    // Admission sets this, and projected tokens require it.
+    if manifest.resource.kind == "Pod"
+        && object["spec"].is_object()
+        && object["spec"]["serviceAccountName"].is_null()
+    {
+        object["spec"]["serviceAccountName"] = json!("default");
+    }
     object["apiVersion"] = manifest.resource.api_version().into();
     object["kind"] = manifest.resource.kind.clone().into();
     object["metadata"]["uid"] = json!("00000000-0000-0000-0000-000000000000");

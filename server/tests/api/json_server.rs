@@ -7,9 +7,9 @@ use holdfast_net::tls::{Identity, Settings, Tls};
 use holdfast_testkit::certificates::CertificateAuthority;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
+use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
@@ -62,7 +62,13 @@ impl JsonServer {
                 let (head, body) = request.into_parts();
                 let body = serde_json::from_slice(&body.collect().await.unwrap().to_bytes())
                     .unwrap_or_default();
-                let call = move || shared.1(&shared.0, &head.uri.to_string(), &body);
+                let call = move || {
+                    shared.1(
+                        &shared.0,
+                        head.uri.path_and_query().unwrap().as_str(),
+                        &body,
+                    )
+                };
                 let response = tokio::task::spawn_blocking(call).await;
                 response.map(|response| response.map(|body| Full::new(Bytes::from(body))))
             }
@@ -73,10 +79,17 @@ impl JsonServer {
                 let (tls, service) = (tls.clone(), service.clone());
                 tokio::spawn(async move {
                     let secured = tls.accept(stream).await.ok()?;
-                    http1::Builder::new()
-                        .serve_connection(TokioIo::new(secured.stream), service)
-                        .await
-                        .ok()
+                    let stream = TokioIo::new(secured.stream);
+                    match secured.is_http2 {
+                        true => http2::Builder::new(TokioExecutor::new())
+                            .serve_connection(stream, service)
+                            .await
+                            .ok(),
+                        false => http1::Builder::new()
+                            .serve_connection(stream, service)
+                            .await
+                            .ok(),
+                    }
                 });
             }
         });

@@ -117,8 +117,10 @@ fn rewriting_a_manifest_creates_no_revision() {
         if manifest.name() == "balanced" {
             again.retain(|(case, _)| !case.starts_with("strategic"));
         }
-        // As upstream, a pod's manifest lacks the fields added by admission, and those cannot be removed.
-        if !manifest.resource.needs_version && manifest.resource.kind != "Pod" {
+        // As upstream, the manifest of a pod or a Job lacks generated fields, which cannot be removed.
+        if !manifest.resource.needs_version
+            && !["Pod", "Job"].contains(&manifest.resource.kind.as_str())
+        {
             again.push((
                 "PUT of the manifest",
                 Request::new("PUT", at.as_str()).with(YAML, manifest.yaml.as_str()),

@@ -149,7 +149,8 @@ fn a_strict_patch_with_unknown_or_duplicate_fields_is_rejected() {
 #[test]
 fn an_object_without_effect_is_accepted_with_a_warning() {
     let api = Api::shared();
-    let level = json!({ "metadata": { "name": "readers" }, "spec": { "type": "Exempt" } });
+    let spec = json!({ "type": "Limited", "limited": { "limitResponse": { "type": "Reject" } } });
+    let level = json!({ "metadata": { "name": "readers" }, "spec": spec });
     let path = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations";
     let response = api.send(&post(path, &level));
     response.ok(201);
@@ -302,7 +303,7 @@ fn clients_cannot_set_the_metadata_that_the_server_manages() {
     let mut object = config_map("a");
     let requested = json!({
         "uid": "mine", "creationTimestamp": "2001-01-01T00:00:00Z", "deletionTimestamp": "2001-01-01T00:00:00Z",
-        "deletionGracePeriodSeconds": 7, "generation": 9, "selfLink": "/mine",
+        "deletionGracePeriodSeconds": 7, "selfLink": "/mine",
     });
     object["metadata"]
         .as_object_mut()
@@ -312,7 +313,6 @@ fn clients_cannot_set_the_metadata_that_the_server_manages() {
     for field in [
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
-        "generation",
         "selfLink",
     ] {
         assert_eq!(created["metadata"].get(field), None, "{field}");

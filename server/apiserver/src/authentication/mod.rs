@@ -24,7 +24,7 @@ use holdfast_net::jwt::{PublicKey, Token};
 use holdfast_net::listener::Peer;
 use holdfast_net::offload::Offload;
 use http::HeaderMap;
-use AUTHORIZATION;
+use http::header::AUTHORIZATION;
 use parking_lot::RwLock;
 use ring::digest;
 
@@ -227,7 +227,7 @@ impl Authenticator {
         // Otherwise kube-apiserver ignores a password, and treats the client as anonymous.
         if options.modes.contains(&AuthorizationMode::AlwaysAllow)
             && headers
-                .get(http::header::AUTHORIZATION)
+                .get(AUTHORIZATION)
                 .is_some_and(|value| value.as_bytes().starts_with(b"Basic "))
         {
             errors.push(

@@ -30,6 +30,7 @@ use self::batch::job::JobStrategy;
 use self::certificates::certificatesigningrequest::CertificateSigningRequestStrategy;
 use self::core::limitrange::LimitRangeStrategy;
 use self::core::namespace::NamespaceStrategy;
+use self::core::persistentvolume::PersistentVolumeStrategy;
 use self::core::pod::PodStrategy;
 use self::core::replicationcontroller::ReplicationControllerStrategy;
 use self::core::resourcequota::ResourceQuotaStrategy;
@@ -74,6 +75,7 @@ pub(crate) fn strategy_for(resource: &ApiResource) -> &'static dyn Strategy {
     match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "LimitRange") => &LimitRangeStrategy,
         ("", "Namespace") => &NamespaceStrategy,
+        ("", "PersistentVolume") => &PersistentVolumeStrategy,
         ("", "Pod") => &PodStrategy,
         ("", "ReplicationController") => &ReplicationControllerStrategy,
         ("", "ResourceQuota") => &ResourceQuotaStrategy,

@@ -38,8 +38,7 @@ DeviceSelectors:
   - {at: "[].cel?.expression!", check: deviceSelector}
 DeviceConstraint:
   - {when: {lacks: [matchAttribute, distinctAttribute]}, required: exactly one of "matchAttribute" or "distinctAttribute" is required}
-  - {at: matchAttribute, check: attributeName}
-  - {at: distinctAttribute, when: {lacks: [matchAttribute]}, check: attributeName}
+  - {at: matchAttribute distinctAttribute, check: attributeName}
 DeviceConfiguration:
   - {at: opaque, required: ""}
   - {at: "opaque?.driver!", check: driverName}

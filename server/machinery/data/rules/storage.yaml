@@ -51,7 +51,7 @@ storage.k8s.io/StorageClass:
   - {at: reclaimPolicy, when: {not: {reclaimPolicy: [""]}}, oneOf: [Delete, Retain]}
   - {at: volumeBindingMode, oneOf: [Immediate, WaitForFirstConsumer]}
   - {at: allowedTopologies, setBy: [matchLabelExpressions]}
-  - {at: "allowedTopologies[].matchLabelExpressions", uniqueBy: key}
+  - {at: "allowedTopologies[].matchLabelExpressions", required: "", uniqueBy: key}
   - {at: "allowedTopologies[].matchLabelExpressions[]", check: TopologySelectorLabelRequirement}
   - {at: parameters provisioner reclaimPolicy volumeBindingMode, immutable: true}
 TopologySelectorLabelRequirement:

@@ -117,7 +117,7 @@ impl Checker {
             &self.scope
         };
         if let Some(slot) = scope.iter().rposition(|(candidate, _)| *candidate == name) {
-            expr.node = Node::Variable(slot);
+            (expr.node, expr.children) = (Node::Variable(slot), Vec::new());
             if let Some(is_used) = self.used.get_mut(slot) {
                 *is_used = true;
             }

@@ -342,7 +342,7 @@ fn check_order(limit: &Field<'_>, key: &str, errs: &mut ErrorList) {
         errs.invalid(&ratio, format!("ratio {displayed} is less than 1"));
     }
     if let (Some(low), Some(high)) = (quantity("min"), quantity("max"))
-        && low > Quantity::ZERO
+        && !low.is_zero()
         && max.to_float() > high.to_float() / low.to_float()
     {
         let max_ratio = high.to_float() / low.to_float();

@@ -84,10 +84,17 @@ fn check_padded_cidr(range: &str, path: &str, errs: &mut ErrorList) {
 }
 
 fn check_external_name(spec: &Field<'_>, errs: &mut ErrorList) {
-    for field in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
-        if !spec.at(field).is_empty() {
-            errs.forbidden(&spec.at(field), "may not be set for ExternalName services");
-        }
+    let addresses = ["clusterIPs", "clusterIP"]
+        .map(|name| spec.at(name))
+        .into_iter()
+        .find(|field| !field.is_empty());
+    let addresses = addresses.map(|field| field.with_path(format!("{}.clusterIPs", spec.path)));
+    for field in addresses
+        .into_iter()
+        .chain([spec.at("ipFamilies"), spec.at("ipFamilyPolicy")])
+        .filter(Field::is_set)
+    {
+        errs.forbidden(&field, "may not be set for ExternalName services");
     }
     let name = spec.at("externalName");
     if name.as_str().trim_end_matches('.').is_empty() {
@@ -224,6 +231,16 @@ fn check_update(new: &Field<'_>, old: &Field<'_>, errs: &mut ErrorList) {
         && family.value != old_family.value
     {
         errs.invalid(&family, "may not change once set");
+    }
+    let policy = new.at("ipFamilyPolicy");
+    if new.at("ipFamilies").len() == 1
+        && old.at("ipFamilies").len() == 2
+        && policy.as_str() != "SingleStack"
+    {
+        errs.invalid(
+            &policy,
+            "must be 'SingleStack' to release the secondary IP family",
+        );
     }
     let (port, old_port) = (new.at("healthCheckNodePort"), old.at("healthCheckNodePort"));
     if port.is_set()

@@ -191,7 +191,7 @@ fn flags_disable_admission_plugins_and_set_the_service_cidr() {
 fn startup_fails_on_unsupported_security_flags() {
     for (flag, expected) in [
         (
-            "--enable-admission-plugins=PodSecurity",
+            "--enable-admission-plugins=ImagePolicyWebhook",
             "a supported plugin",
         ),
         (

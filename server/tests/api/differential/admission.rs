@@ -70,13 +70,22 @@ fn without_volatile_fields(value: &Value) -> Value {
         "fieldsV1",
     ];
     match value {
-        Value::Array(items) => items.iter().map(without_volatile_fields).collect(),
+        Value::Array(items) => {
+            let mut items: Vec<_> = items.iter().map(without_volatile_fields).collect();
+            // The order of `managedFields` depends on the time.
+            items.sort_by_key(|item| item["manager"].to_string());
+            json!(items)
+        }
         Value::Object(fields) => {
             let field = |(name, value): (&String, &Value)| match VOLATILE.contains(&name.as_str()) {
                 true => (name.clone(), json!(!value.is_null())),
                 false => (name.clone(), without_volatile_fields(value)),
             };
-            json!(fields.iter().map(field).collect::<BTreeMap<_, _>>())
+            // Upstream adds preconditions to the options for deleting a namespace.
+            let fields = fields
+                .iter()
+                .filter(|(name, value)| !value.is_null() && *name != "preconditions");
+            json!(fields.map(field).collect::<BTreeMap<_, _>>())
         }
         other => other.clone(),
     }

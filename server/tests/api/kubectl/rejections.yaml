@@ -99,9 +99,9 @@
     exit: 1
     err: |
       The Namespace "a.b" is invalid: metadata.name: Invalid value: "a.b": must not contain dots
-  - run: create service clusterip 1st --tcp=80
+  - run: create service clusterip a.b --tcp=80
     exit: 1
-    err: /error. failed to create ClusterIP service. Service "1st" is invalid. metadata.name. Invalid value. "1st". a DNS-1035 label must consist of .*/
+    err: /error. failed to create ClusterIP service. Service "a.b" is invalid. .?metadata.name. Invalid value. "a.b". must not contain dots.*/
   - run: create -f -
     stdin: '{"apiVersion":"v1","kind":"ConfigMap","metadata":{}}'
     exit: 1
@@ -267,7 +267,7 @@
   - run: patch statefulset set -p '{"spec":{"serviceName":"other"}}'
     exit: 1
     err: |
-      /The StatefulSet "set" is invalid: spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy',.* are forbidden/
+      The StatefulSet "set" is invalid: spec.serviceName: Invalid value: "other": field is immutable
   - run: patch statefulset set -p '{"spec":{"replicas":3}}'
     out: statefulset.apps/set patched
 

@@ -53,7 +53,7 @@ metadata: {name: node-of-tests, labels: {kubernetes.io/hostname: node-of-tests}}
 spec:
   podCIDR: 10.244.1.0/24
   podCIDRs: [10.244.1.0/24]
-  taints: [{key: dedicated, value: web, effect: NoSchedule}]
+  taints: [{key: dedicated, value: web, effect: NoSchedule}, {key: node.kubernetes.io/not-ready, effect: NoSchedule}]
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

@@ -8,7 +8,7 @@
 - - /apis/apiregistration.k8s.io/v1/apiservices
   - {metadata: {name: v1.example.com}, spec: {group: example.com, version: v1, groupPriorityMinimum: 1, versionPriority: 1}}
 - - /apis/certificates.k8s.io/v1/namespaces/one/podcertificaterequests
-  - {metadata: {name: one}, spec: {signerName: example.com/a, podName: p, podUID: u, serviceAccountName: a, serviceAccountUID: u, nodeName: node, nodeUID: u, stubPKCS10Request: YQ==}}
+  - {metadata: {name: one}, spec: {signerName: example.com/a, podName: p, podUID: u, serviceAccountName: a, serviceAccountUID: u, nodeName: node, nodeUID: u, stubPKCS10Request: MIGOMEICAQAwDzENMAsGA1UEAwwEc2VlZDAqMAUGAytlcAMhACTf0NebJTGWpgn7oPB9C8rRfs1vr6XPjpFOwraSFy/QoAAwBQYDK2VwA0EAgVtSNEL0nQmi7T0PqVoitSlfVHWPd3eM+9uuhJnFq7IIqEJysR+kuGP7Ukk4j49x6WDwZKB7Co0ZGMBPePDrBA==}}
 - - /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies
   - {metadata: {name: one}, spec: {validations: [{expression: "true"}], matchConstraints: {resourceRules: [{apiGroups: [example.com], apiVersions: [v1], operations: [CREATE], resources: [things]}]}}}
 - - /apis/flowcontrol.apiserver.k8s.io/v1/flowschemas

@@ -3,6 +3,7 @@
 pub(crate) mod componentstatus;
 pub(crate) mod limitrange;
 pub(crate) mod namespace;
+pub(crate) mod persistentvolume;
 pub(crate) mod pod;
 pub(crate) mod replicationcontroller;
 pub(crate) mod resourcequota;

@@ -71,6 +71,8 @@ impl Strategy for ServiceStrategy {
 /// The node port range.
 const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 
+const NOT_DUAL_STACK: &str = "this cluster is not configured for dual-stack services";
+
 /// The key prefix of allocated node ports.
 const NODE_PORT_PREFIX: &str = "/registry/ranges/servicenodeports/";
 
@@ -175,6 +177,14 @@ fn preserve_allocations(old: &Value, new: &mut Value) {
             new["spec"][name] = old["spec"][name].clone();
         }
     }
+    if new["spec"]["ipFamilyPolicy"] == "SingleStack"
+        && new["spec"]["ipFamilies"] == old["spec"]["ipFamilies"]
+        && let Some(families) = new["spec"]
+            .get_mut("ipFamilies")
+            .and_then(Value::as_array_mut)
+    {
+        families.truncate(1);
+    }
     if !needs_node_ports(new) || !needs_node_ports(old) {
         return;
     }
@@ -264,13 +274,71 @@ fn allocate(
         return Ok(());
     }
     if needs_cluster_ip(service) {
+        init_ip_families(service).map_err(|error| invalid(service, error))?;
         allocate_cluster_ip(registry, before, service, txn)?;
-    } else if let Some(spec) = service["spec"].as_object_mut() {
-        for name in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
-            spec.remove(name);
-        }
     }
     allocate_node_ports(registry, before, service, txn)
+}
+
+/// Defaults the IP families of a Service, and checks them against the cluster, which has only IPv4.
+fn init_ip_families(service: &mut Value) -> Result<(), FieldError> {
+    let spec = &mut service["spec"];
+    let reject = |path: &str, value: &Value, detail: &str| {
+        Err(FieldError::new(path, ErrorType::Invalid, detail).with_value(value.clone()))
+    };
+    match spec["clusterIPs"].items() {
+        [] => {}
+        _ if spec["clusterIP"].text().is_empty() => {
+            return reject(
+                "spec.clusterIPs",
+                &spec["clusterIPs"],
+                "must be empty when `clusterIP` is not specified",
+            );
+        }
+        [only] if *only == spec["clusterIP"] => {}
+        [_] => {
+            return reject(
+                "spec.clusterIPs",
+                &spec["clusterIPs"],
+                "first value must match `clusterIP`",
+            );
+        }
+        _ => return reject("spec.clusterIPs", &spec["clusterIPs"], NOT_DUAL_STACK),
+    }
+    // Such a Service has neither IPs nor generated endpoints, so it may name any family.
+    let is_unmanaged = spec["clusterIP"] == "None" && spec["selector"].is_null();
+    if spec["ipFamilyPolicy"].is_null() {
+        spec["ipFamilyPolicy"] = json!(if is_unmanaged {
+            "RequireDualStack"
+        } else {
+            "SingleStack"
+        });
+    }
+    let (policy, families) = (spec["ipFamilyPolicy"].clone(), spec["ipFamilies"].clone());
+    spec["ipFamilies"] = match (families.items(), is_unmanaged && policy != "SingleStack") {
+        ([_, _], _) if policy == "SingleStack" => {
+            return reject(
+                "spec.ipFamilyPolicy",
+                &policy,
+                "must be 'RequireDualStack' or 'PreferDualStack' when multiple IP families are specified",
+            );
+        }
+        _ if !is_unmanaged && policy == "RequireDualStack" => {
+            return reject("spec.ipFamilyPolicy", &policy, NOT_DUAL_STACK);
+        }
+        (all, _) if !is_unmanaged && all.iter().any(|family| family == "IPv6") => {
+            return reject(
+                "spec.ipFamilies",
+                &families,
+                "not configured on this cluster",
+            );
+        }
+        ([], false) => json!(["IPv4"]),
+        ([], true) => json!(["IPv4", "IPv6"]),
+        ([first], true) => json!([first, if first == "IPv6" { "IPv4" } else { "IPv6" }]),
+        _ => return Ok(()),
+    };
+    Ok(())
 }
 
 fn allocate_cluster_ip(
@@ -316,12 +384,6 @@ fn allocate_cluster_ip(
     let spec = &mut service["spec"];
     spec["clusterIP"] = json!(address);
     spec["clusterIPs"] = json!([address]);
-    if spec["ipFamilies"].is_null() {
-        spec["ipFamilies"] = json!(["IPv4"]);
-    }
-    if spec["ipFamilyPolicy"].is_null() {
-        spec["ipFamilyPolicy"] = json!("SingleStack");
-    }
     if address != "None" && before.address.as_deref() != Some(&address) {
         let key = address_key(&address);
         txn.compare_mod_revision(&key, 0);

@@ -242,6 +242,18 @@ fn validate_token_request(
         );
         return Err(Status::conflict(token_request_ref(name), &message));
     }
+    let attestations = &token_request["spec"]["attestations"];
+    if attestations
+        .as_object()
+        .is_some_and(|attestations| !attestations.is_empty())
+    {
+        let detail = "attestations may only be specified with a webhook bound object reference";
+        let error = FieldError::new("spec.attestations", ErrorType::Invalid, detail);
+        return Err(Status::invalid(
+            token_request_ref(""),
+            &[error.with_value(attestations.clone())],
+        ));
+    }
     let message = match seconds {
         ..MIN_EXPIRATION => "may not specify a duration less than 10 minutes",
         MIN_EXPIRATION..=MAX_EXPIRATION => return Ok(()),

@@ -144,7 +144,6 @@ pub(crate) fn wipe_system_fields(object: &mut Value) {
         "uid",
         "deletionTimestamp",
         "deletionGracePeriodSeconds",
-        "generation",
     ] {
         metadata.remove(name);
     }

@@ -92,6 +92,22 @@ fn check_preconditions(request: &Request, old: &Value, new: &Value) -> Result<()
             &[error.with_value(meta::field(new, "deletionTimestamp"))],
         ));
     }
+    let grace_period = &new["metadata"]["deletionGracePeriodSeconds"];
+    if request.target.subresource.is_empty()
+        && !grace_period.is_null()
+        && *grace_period != old["metadata"]["deletionGracePeriodSeconds"]
+    {
+        let error = FieldError::new(
+            "metadata.deletionGracePeriodSeconds",
+            ErrorType::Invalid,
+            "field is immutable",
+        );
+        return Err(meta::invalid(
+            resource,
+            &request.target.name,
+            &[error.with_value(grace_period.clone())],
+        ));
+    }
     let uid = meta::field(new, "uid");
     if !uid.is_empty() && uid != meta::field(old, "uid") {
         if request.verb == "patch" {

@@ -1,14 +1,14 @@
 //! The equivalent of upstream's `PrepareForCreate` and `PrepareForUpdate`: sets the initial status and derived fields.
 //! Unlike defaulting, this is not applied on reads.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::disabled;
 use super::table::Table;
 use super::{
     Defaulter, ensure_object, model_ref, object_at, object_at_mut, objects_at, objects_mut, str_at,
 };
-use crate::json::{Map, Value, json};
+use crate::json::{Map, Text, Value, json};
 use crate::resource::list;
 use crate::resource::list::Accounting;
 use crate::resource::quantity::Quantity;
@@ -22,6 +22,9 @@ const NAMESPACE_FINALIZER: &str = "kubernetes";
 /// The annotation that holds the generation of a DaemonSet's template, for old clients.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
+/// The label that identifies the pods of a Job.
+const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
+
 /// The maximum length of a label value, in bytes.
 const MAX_LABEL_VALUE_LEN: usize = 63;
 
@@ -29,6 +32,7 @@ const MAX_LABEL_VALUE_LEN: usize = 63;
 /// [`super::set_defaults`] and admission, and before validation.
 pub fn prepare_for_create(resource: &ApiResource, object: &mut Value) {
     disabled::drop_fields(resource, object, &Value::Null);
+    deduplicate_owners(object);
     let Value::Object(fields) = object else {
         return;
     };
@@ -38,6 +42,7 @@ pub fn prepare_for_create(resource: &ApiResource, object: &mut Value) {
         ("", "Pod") => pod(fields),
         ("", "ServiceAccount") => service_account(fields),
         ("resource.k8s.io", "DeviceTaintRule" | "ResourceSlice") => device_taints(fields),
+        ("batch", "Job") => job(fields),
         ("apps", "DaemonSet") => {
             let generation = template_generation(fields).max(1);
             set_template_generation(fields, generation);
@@ -93,8 +98,40 @@ fn pod_status(pod: &Object, status: &mut Value) {
             "type": "PodScheduled",
             "status": "False",
             "reason": "SchedulingGated",
+            "lastTransitionTime": creation_timestamp(pod),
             "message": "Scheduling is blocked due to non-empty scheduling gates",
         }]);
+    }
+}
+
+/// Generates the selector of a Job from its UID, unless `manualSelector` is set.
+fn job(job: &mut Object) {
+    let metadata_field = |field| {
+        Value::from(object_at(job, "metadata").map_or("", |metadata| str_at(metadata, field)))
+    };
+    let (name, uid) = (metadata_field("name"), metadata_field("uid"));
+    let Some(spec) = object_at_mut(job, "spec")
+        .filter(|spec| spec.get("manualSelector") == Some(&Value::Bool(false)))
+    else {
+        return;
+    };
+    let labels = ensure_object(spec, "template")
+        .and_then(|template| ensure_object(template, "metadata"))
+        .and_then(|metadata| ensure_object(metadata, "labels"));
+    if let Some(labels) = labels {
+        for (label, value) in [
+            ("job-name", &name),
+            ("batch.kubernetes.io/job-name", &name),
+            ("controller-uid", &uid),
+            (CONTROLLER_UID, &uid),
+        ] {
+            labels.entry(label).or_insert_with(|| value.clone());
+        }
+    }
+    let selected =
+        ensure_object(spec, "selector").and_then(|selector| ensure_object(selector, "matchLabels"));
+    if let Some(selected) = selected {
+        selected.entry(CONTROLLER_UID).or_insert(uid);
     }
 }
 
@@ -114,6 +151,7 @@ fn api_service_status(service: &Object, status: &mut Value) {
 /// Derives fields of an updated object from the old object. Call this after [`super::set_defaults`].
 pub fn prepare_for_update(resource: &ApiResource, new: &mut Value, old: &Value) {
     disabled::drop_fields(resource, new, old);
+    deduplicate_owners(new);
     let (Value::Object(new), Value::Object(old)) = (new, old) else {
         return;
     };
@@ -131,6 +169,26 @@ pub fn prepare_for_update(resource: &ApiResource, new: &mut Value, old: &Value) 
         }
         ("apiextensions.k8s.io", "CustomResourceDefinition") => record_storage_version(new),
         _ => {}
+    }
+}
+
+fn deduplicate_owners(object: &mut Value) {
+    let owners = object
+        .get_mut("metadata")
+        .and_then(|metadata| metadata.get_mut("ownerReferences"));
+    if let Some(owners) = owners
+        .and_then(Value::as_array_mut)
+        .filter(|owners| owners.len() > 1)
+    {
+        let mut seen = HashSet::new();
+        owners.retain(|owner| seen.insert(owner.to_string()));
+    }
+}
+
+/// Derives the pod-level resources that a resize has omitted.
+pub fn prepare_for_resize(pod: &mut Value) {
+    if let Value::Object(pod) = pod {
+        pod_resources(pod);
     }
 }
 
@@ -287,6 +345,50 @@ fn pod(pod: &mut Object) {
         }
     }
     pod_resources(pod);
+    apparmor_profiles(pod);
+}
+
+/// Converts the deprecated AppArmor annotations to fields.
+fn apparmor_profiles(pod: &mut Object) {
+    const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
+    let annotations =
+        object_at(pod, "metadata").and_then(|metadata| object_at(metadata, "annotations"));
+    let profile = |(key, value): (&Text, &Value)| {
+        let container = key.strip_prefix(PREFIX)?.to_owned();
+        match (value.text(), value.text().strip_prefix("localhost/")) {
+            ("unconfined", _) => Some((container, json!({ "type": "Unconfined" }))),
+            ("runtime/default", _) => Some((container, json!({ "type": "RuntimeDefault" }))),
+            (_, Some(name)) if (1..4096).contains(&name.len()) && name == name.trim() => Some((
+                container,
+                json!({ "type": "Localhost", "localhostProfile": name }),
+            )),
+            _ => None,
+        }
+    };
+    let mut profiles: HashMap<String, Value> = annotations
+        .into_iter()
+        .flatten()
+        .filter_map(profile)
+        .collect();
+    let Some(spec) = pod
+        .get_mut("spec")
+        .filter(|spec| !profiles.is_empty() && spec["os"]["name"] != "windows")
+    else {
+        return;
+    };
+    profiles.retain(|_, profile| *profile != spec["securityContext"]["appArmorProfile"]);
+    let Some(spec) = spec.as_object_mut() else {
+        return;
+    };
+    for list in ["initContainers", "containers"] {
+        for container in objects_mut(spec, list) {
+            if let Some(profile) = profiles.remove(str_at(container, "name"))
+                && let Some(context) = ensure_object(container, "securityContext")
+            {
+                context.entry("appArmorProfile").or_insert(profile);
+            }
+        }
+    }
 }
 
 /// Merges `matchLabelKeys` and `mismatchLabelKeys` into the label selector. Oversized label values are skipped:
@@ -303,10 +405,11 @@ fn merge_match_label_keys(term: &mut Object, labels: &Object) {
             .and_then(Value::as_array)
             .into_iter()
             .flatten();
-        let mut seen = HashSet::new();
+        // Validation rejects a repeated key, and one repetition is enough for that.
+        let (mut seen, mut repeated) = (HashSet::new(), HashSet::new());
         for key in keys.filter_map(Value::as_str) {
             if let Some(value) = labels.get(key).filter(is_short)
-                && seen.insert(key)
+                && (seen.insert(key) || repeated.insert(key))
             {
                 requirements.push(json!({ "key": key, "operator": operator, "values": [value] }));
             }

@@ -17,7 +17,7 @@ mod image;
 mod rules;
 mod table;
 
-pub use create::{prepare_for_create, prepare_for_update, prepare_status};
+pub use create::{prepare_for_create, prepare_for_resize, prepare_for_update, prepare_status};
 pub(crate) use rules::HPA_METRICS_ANNOTATION;
 use table::Table;
 

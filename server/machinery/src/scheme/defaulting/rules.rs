@@ -19,7 +19,7 @@ pub(super) type Rule = fn(&mut Object);
 pub(super) const RULES: &[(&str, Rule)] = &[
     ("apps.v1.StatefulSetSpec", claim_templates),
     ("autoscaling.v1.HorizontalPodAutoscaler", autoscaler),
-    ("batch.v1.Job", job),
+    ("batch.v1.Job", inherit_template_labels),
     ("core.v1.Container", container),
     ("core.v1.EphemeralContainer", container),
     ("core.v1.ImageVolumeSource", image_volume),
@@ -44,9 +44,6 @@ const CRD_MODEL: &str =
 
 /// The annotation in which an `autoscaling/v1` HPA stores the metrics that it has no field for.
 pub(crate) const HPA_METRICS_ANNOTATION: &str = "autoscaling.alpha.kubernetes.io/metrics";
-
-/// The label that identifies the pods of a Job.
-const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
 
 /// Sets a field if it is missing.
 fn default(object: &mut Object, name: &str, value: impl FnOnce() -> Value) {
@@ -107,41 +104,6 @@ fn has_annotated_metrics(autoscaler: &Object) -> bool {
     });
     let metrics: Option<Vec<Value>> = annotation.and_then(|json| serde_json::from_str(json).ok());
     metrics.is_some_and(|metrics| !metrics.is_empty())
-}
-
-/// Generates the selector of a Job from its UID, unless `manualSelector` is set. A Job without labels inherits those of
-/// its pod template.
-fn job(job: &mut Object) {
-    let metadata_field =
-        |field| object_at(job, "metadata").map_or("", |metadata| str_at(metadata, field));
-    let (name, uid) = (
-        metadata_field("name").to_owned(),
-        metadata_field("uid").to_owned(),
-    );
-    let Some(spec) = object_at_mut(job, "spec") else {
-        return;
-    };
-    if !uid.is_empty() && spec.get("manualSelector") == Some(&Value::Bool(false)) {
-        let labels = ensure_object(spec, "template")
-            .and_then(|template| ensure_object(template, "metadata"))
-            .and_then(|metadata| ensure_object(metadata, "labels"));
-        if let Some(labels) = labels {
-            for (label, value) in [
-                ("job-name", &name),
-                ("batch.kubernetes.io/job-name", &name),
-                ("controller-uid", &uid),
-                (CONTROLLER_UID, &uid),
-            ] {
-                default(labels, label, || Value::from(value.as_str()));
-            }
-        }
-        let selected = ensure_object(spec, "selector")
-            .and_then(|selector| ensure_object(selector, "matchLabels"));
-        if let Some(selected) = selected {
-            default(selected, CONTROLLER_UID, || Value::from(uid));
-        }
-    }
-    inherit_template_labels(job);
 }
 
 /// Copies the labels of the pod template to an object that has none.
@@ -328,10 +290,16 @@ fn service_port(port: &mut Object) {
     }
 }
 
-/// Removes `sessionAffinityConfig` if session affinity is disabled.
+/// Removes the settings that do not apply to a service.
 fn service_spec(spec: &mut Object) {
     if str_at(spec, "sessionAffinity") == "None" {
         spec.remove("sessionAffinityConfig");
+    }
+    // An invalid policy is left for validation to report.
+    if str_at(spec, "type") == "ExternalName"
+        && matches!(str_at(spec, "internalTrafficPolicy"), "Cluster" | "Local")
+    {
+        spec.remove("internalTrafficPolicy");
     }
 }
 

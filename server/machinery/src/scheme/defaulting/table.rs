@@ -87,7 +87,7 @@ impl FieldRef {
         }
         object
             .get(last)
-            .filter(|value| !(self.zero_is_missing && is_empty(value)))
+            .filter(|value| !(value.is_null() || self.zero_is_missing && is_empty(value)))
     }
 
     /// Sets the field if it is missing, unless one of its ancestors is not an object.

@@ -229,11 +229,16 @@ fn job(labels: Value) -> Value {
     })
 }
 
+fn created_job(job: Value) -> Value {
+    let mut job = defaulted(job);
+    prepare_for_create(&resource_of(&job), &mut job);
+    job
+}
+
 #[test]
 fn a_job_selects_its_pods_by_its_uid() {
-    let defaulted = defaulted(job(json!({ "app": "pi" })));
+    let defaulted = created_job(job(json!({})));
     let labels = json!({
-        "app": "pi",
         "batch.kubernetes.io/controller-uid": "u-1",
         "batch.kubernetes.io/job-name": "pi",
         "controller-uid": "u-1",
@@ -250,7 +255,7 @@ fn a_job_keeps_its_own_selector() {
     let mut job = job(json!({ "app": "pi" }));
     job["spec"]["manualSelector"] = json!(true);
     job["spec"]["selector"] = json!({ "matchLabels": { "app": "pi" } });
-    let defaulted = defaulted(job.clone());
+    let defaulted = created_job(job.clone());
     assert_eq!(defaulted["spec"]["selector"], job["spec"]["selector"]);
     assert_eq!(
         defaulted["spec"]["template"]["metadata"]["labels"],
@@ -385,7 +390,7 @@ fn match_label_keys_are_added_to_the_selectors() {
 }
 
 #[test]
-fn repeated_match_label_keys_and_long_label_values_are_ignored() {
+fn match_label_keys_cannot_inflate_a_selector() {
     let keys: Vec<&str> = ["rev", "long"].repeat(20_000);
     let mut pod = pod(json!({
         "topologySpreadConstraints": [{ "labelSelector": {}, "matchLabelKeys": keys }],
@@ -394,7 +399,10 @@ fn repeated_match_label_keys_and_long_label_values_are_ignored() {
     let pod = created(pod);
     let selector = &pod["spec"]["topologySpreadConstraints"][0]["labelSelector"];
     let expression = json!({ "key": "rev", "operator": "In", "values": ["7"] });
-    assert_eq!(*selector, json!({ "matchExpressions": [expression] }));
+    assert_eq!(
+        *selector,
+        json!({ "matchExpressions": [&expression, &expression] })
+    );
 }
 
 #[test]

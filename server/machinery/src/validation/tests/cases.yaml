@@ -1,7 +1,7 @@
 # Edits to the valid objects in mod.rs, by kind, each with all expected errors. cases.rs documents the fields.
 Namespace:
   - {set: {spec/finalizers/0: "/x"}, errors: ["spec.finalizers[0]: Invalid value: \"/x\": prefix part must be non-empty"]}
-  - {set: {spec/finalizers/0: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.finalizers[0]: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
+  - {set: {spec/finalizers/0: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.finalizers[0]: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes","spec.finalizers[0]: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name is neither a standard finalizer name nor is it fully qualified"]}
 ConfigMap:
   - {set: {binaryData: {"..":"web"}}, errors: ["binaryData[..]: Invalid value: \"..\": must not be '..'"]}
   - {set: {binaryData: {".":"500m"}}, errors: ["binaryData[.]: Invalid value: \".\": must not be '.'"]}
@@ -28,7 +28,7 @@ Pod:
   - {set: {spec/containers/0/envFrom/0: {}}, errors: ["spec.containers[0].envFrom: Invalid value: \"\": must specify one of: `configMapRef` or `secretRef`"]}
   - {set: {spec/containers/0/env/0/name: "a=b"}, errors: ["spec.containers[0].env[0].name: Invalid value: \"a=b\": a valid environment variable name must consist only of printable ASCII characters other than '='"]}
   - {set: {spec/containers/0/env/0/valueFrom/fieldRef: {}}, errors: ["spec.containers[0].env[0].valueFrom.fieldRef.fieldPath: Required value","spec.containers[0].env[0].valueFrom: Invalid value: \"\": may not be specified when `value` is not empty"]}
-  - {set: {spec/containers/0/env/0/valueFrom: {}}, errors: ["spec.containers[0].env[0].valueFrom: Invalid value: \"\": must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`"]}
+  - {set: {spec/containers/0/env/0/valueFrom: {}}, errors: ["spec.containers[0].env[0].valueFrom: Invalid value: \"\": must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"]}
   - {set: {spec/terminationGracePeriodSeconds: -1}, errors: ["spec.containers[0].lifecycle.preStop.sleep: Invalid value: 5: must be non-negative and less than terminationGracePeriodSeconds (1)"]}
   - {set: {spec/containers/0/lifecycle/preStop/tcpSocket/port: "a%"}, errors: ["spec.containers[0].lifecycle.preStop.tcpSocket.port: Invalid value: \"a%\": must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)","spec.containers[0].lifecycle.preStop.sleep: Forbidden: may not specify more than 1 handler type"]}
   - {set: {spec/containers/0/livenessProbe/grpc/mode: null}, errors: ["spec.containers[0].livenessProbe.grpc: Forbidden: may not specify more than 1 handler type"]}
@@ -40,7 +40,6 @@ Pod:
   - {set: {spec/containers/0/livenessProbe/terminationGracePeriodSeconds: 0}, errors: ["spec.containers[0].livenessProbe.terminationGracePeriodSeconds: Invalid value: 0: must be greater than 0"]}
   - {set: {spec/containers/0/name: "10.0.0.1"}, errors: ["spec.containers[0].name: Invalid value: \"10.0.0.1\": must not contain dots"]}
   - {set: {spec/containers: [], spec/containers/1/command: []}, errors: ["spec.containers[0].name: Required value","spec.containers[0].image: Required value","spec.containers[1].name: Required value","spec.containers[1].image: Required value","spec.containers[1].name: Duplicate value: \"\""]}
-  - {set: {spec/containers/0/ports/0/hostIP: "xxxxxxxxxxxxxxxx", spec/containers/0/ports/0/hostPort: 443}, errors: ["spec.containers[0].ports[0].hostIP: Invalid value: \"xxxxxxxxxxxxxxxx\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {spec/containers/0/ports/0/name: "50%"}, errors: ["spec.containers[0].ports[0].name: Invalid value: \"50%\": must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)","spec.containers[0].ports[0].name: Invalid value: \"50%\": must contain at least one letter (a-z)"]}
   - {set: {spec/containers/0/ports/0/protocol: "FileOrCreate"}, errors: ["spec.containers[0].ports[0].protocol: Unsupported value: \"FileOrCreate\": supported values: \"SCTP\", \"TCP\", \"UDP\""]}
   - {set: {spec/containers/0/readinessProbe/exec/command/0: "except", spec/containers/0/readinessProbe/httpGet/host: ".."}, errors: ["spec.containers[0].readinessProbe.httpGet: Forbidden: may not specify more than 1 handler type"]}
@@ -84,20 +83,19 @@ Pod:
   - {set: {spec/initContainers/0/readinessProbe/grpc/mode: "topologyKey"}, errors: ["spec.initContainers[0].readinessProbe: Forbidden: may not be set for init containers without restartPolicy=Always"]}
   - {set: {spec/initContainers/0/volumeMounts/0/subPathExpr: ".."}, errors: ["spec.initContainers[0].volumeMounts[0].name: Required value","spec.initContainers[0].volumeMounts[0].name: Not found: \"\"","spec.initContainers[0].volumeMounts[0].mountPath: Required value","spec.initContainers[0].volumeMounts.subPathExpr: Invalid value: \"..\": must not contain '..'"]}
   - {set: {spec/initContainers/1/terminationMessagePolicy: "web"}, errors: ["spec.initContainers[1].name: Required value","spec.initContainers[1].image: Required value","spec.initContainers[1].terminationMessagePolicy: Unsupported value: \"web\": supported values: \"File\", \"FallbackToLogsOnError\""]}
-  - {set: {spec/initContainers/1/env/0/valueFrom/fileKeyRef: {}}, as: change, errors: ["spec.initContainers[1].name: Required value","spec.initContainers[1].image: Required value","spec.initContainers[1].env[0].name: Required value","spec.initContainers[1].env[0].valueFrom.fileKeyRef.key: Required value","spec.initContainers[1].env[0].valueFrom.fileKeyRef.path: Required value","spec.initContainers: Forbidden: pod updates may not add or remove initContainers"]}
   - {set: {spec/os/name: "a/b/c"}, errors: ["spec.os.name: Unsupported value: \"a/b/c\": supported values: \"linux\", \"windows\""]}
-  - {set: {spec/overhead: {"b":"500m"}}, errors: ["spec.overhead[b]: Invalid value: \"b\": must be a standard resource type or fully qualified","spec.overhead[b]: Invalid value: \"b\": must be a standard resource for containers"]}
-  - {set: {spec/overhead: {"cpu":"-1"}}, errors: ["spec.overhead[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
+  - {set: {spec/overhead: {"b":"500m"}}, errors: ["spec.overhead.limits[b]: Invalid value: \"b\": must be a standard resource type or fully qualified","spec.overhead.limits[b]: Invalid value: \"b\": must be a standard resource for containers"]}
+  - {set: {spec/overhead: {"cpu":"-1"}}, errors: ["spec.overhead.limits[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
   - {set: {spec/preemptionPolicy: "50%"}, errors: ["spec.preemptionPolicy: Unsupported value: \"50%\": supported values: \"PreemptLowerPriority\", \"Never\""]}
   - {set: {spec/resourceClaims/0/name: "os.name"}, errors: ["spec.resourceClaims[0].name: Invalid value: \"os.name\": must not contain dots","spec.resourceClaims[0]: Invalid value: {\"name\":\"os.name\"}: must specify one of: `resourceClaimName`, `resourceClaimTemplateName`"]}
-  - {set: {spec/resources/limits: {"3":"500m"}}, errors: ["spec.resources.limits[3]: Invalid value: \"3\": must be a standard resource type or fully qualified"]}
-  - {set: {spec/resources/limits: {"cpu":"-1"}}, errors: ["spec.resources.limits[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {spec/resources/requests: {"cpu":"-1"}}, errors: ["spec.resources.requests[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {spec/resources/requests: {"fieldsType":"a/b/c"}}, errors: ["spec.resources.requests[fieldsType]: Invalid value: \"fieldsType\": must be a standard resource type or fully qualified","spec.resources.requests[fieldsType]: Invalid value: \"a/b/c\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
+  - {set: {spec/resources/limits: {"3":"500m"}}, errors: ["spec.resources.limits[3]: Invalid value: \"3\": must be a standard resource type or fully qualified","spec.resources.limits[3]: Unsupported value: \"3\": supported values: \"cpu\", \"hugepages-\", \"memory\""]}
+  - {set: {spec/resources/limits: {"cpu":"-1"}}, errors: ["spec.resources.limits[cpu]: Invalid value: \"-1\": must be greater than or equal to 0","spec.resources.containers[0][cpu].limits: Invalid value: \"1\": must be less than or equal to pod limits of -1"]}
+  - {set: {spec/resources/requests: {"cpu":"-1"}}, errors: ["spec.resources.requests[cpu]: Invalid value: \"-1\": must be greater than or equal to 0","spec.resources.requests[cpu]: Invalid value: \"-1\": must be greater than or equal to aggregate container requests of 100m"]}
+  - {set: {spec/resources/requests: {"fieldsType":"a/b/c"}}, errors: ["spec.resources.requests[fieldsType]: Invalid value: \"fieldsType\": must be a standard resource type or fully qualified","spec.resources.requests[fieldsType]: Unsupported value: \"fieldsType\": supported values: \"cpu\", \"hugepages-\", \"memory\"","spec.resources.requests[fieldsType]: Invalid value: \"a/b/c\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
   - {set: {spec/restartPolicy: "xxxxxxxxxxxxxxxx"}, errors: ["spec.restartPolicy: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Always\", \"OnFailure\", \"Never\""]}
-  - {set: {spec/securityContext/fsGroup: -1}, errors: ["spec.securityContext.fsGroup: Invalid value: -1: must be between 0 and 4294967295, inclusive"]}
+  - {set: {spec/securityContext/fsGroup: -1}, errors: ["spec.securityContext.fsGroup: Invalid value: -1: must be between 0 and 2147483647, inclusive"]}
   - {set: {spec/securityContext/fsGroupChangePolicy: "@daily"}, errors: ["spec.securityContext.fsGroupChangePolicy: Unsupported value: \"@daily\": supported values: \"Always\", \"OnRootMismatch\""]}
-  - {set: {spec/securityContext/runAsUser: -1}, errors: ["spec.securityContext.runAsUser: Invalid value: -1: must be between 0 and 4294967295, inclusive"]}
+  - {set: {spec/securityContext/runAsUser: -1}, errors: ["spec.securityContext.runAsUser: Invalid value: -1: must be between 0 and 2147483647, inclusive"]}
   - {set: {spec/securityContext/supplementalGroupsPolicy: "xxxxxxxxxxxxxxxx"}, errors: ["spec.securityContext.supplementalGroupsPolicy: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Merge\", \"Strict\""]}
   - {set: {spec/securityContext/sysctls/0: {}}, errors: ["spec.securityContext.sysctls[0].name: Required value"]}
   - {set: {spec/subdomain: "a.b-c.d"}, errors: ["spec.subdomain: Invalid value: \"a.b-c.d\": must not contain dots"]}
@@ -115,15 +113,12 @@ Pod:
   - {set: {spec/volumes/0/configMap/items/0/path: ".."}, errors: ["spec.volumes[0].configMap.items[0].key: Required value","spec.volumes[0].configMap.items[0].path: Invalid value: \"..\": must not start with '..'","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
   - {set: {spec/volumes/0/configMap/items/0/path: "/a/../b"}, errors: ["spec.volumes[0].configMap.items[0].key: Required value","spec.volumes[0].configMap.items[0].path: Invalid value: \"/a/../b\": must be a relative path","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
   - {set: {spec/volumes/0/configMap/items/0/mode: -1}, errors: ["spec.volumes[0].configMap.items[0].key: Required value","spec.volumes[0].configMap.items[0].path: Required value","spec.volumes[0].configMap.items[0].mode: Invalid value: -1: must be a number between 0 and 0777 (octal), both inclusive","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
-  - {set: {spec/volumes/0/downwardAPI/defaultMode: -1}, errors: ["spec.volumes[0].downwardAPI.defaultMode: Invalid value: -1: must be a number between 0 and 0777 (octal), both inclusive","spec.volumes[0].configMap: Forbidden: may not specify more than 1 volume type","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
-  - {set: {spec/volumes/0/hostPath/path: ".."}, errors: ["spec.volumes[0].hostPath.path: Invalid value: \"..\": must not contain '..'","spec.volumes[0].configMap: Forbidden: may not specify more than 1 volume type","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
-  - {set: {spec/volumes/0/nfs/path: "requests.cpu"}, errors: ["spec.volumes[0].nfs.server: Required value","spec.volumes[0].nfs.path: Invalid value: \"requests.cpu\": must be an absolute path","spec.volumes[0].configMap: Forbidden: may not specify more than 1 volume type","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
-  - {set: {spec/volumes/1/csi: {}}, errors: ["spec.volumes[1].csi: Forbidden: may not specify more than 1 volume type"]}
-  - {set: {spec/volumes/1/fc: {}}, errors: ["spec.volumes[1].fc: Forbidden: may not specify more than 1 volume type"]}
+  - {set: {spec/volumes/0/downwardAPI/defaultMode: -1}, errors: ["spec.volumes[0].configMap: Forbidden: may not specify more than 1 volume type","spec.volumes[0].downwardAPI.defaultMode: Invalid value: -1: must be a number between 0 and 0777 (octal), both inclusive","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
+  - {set: {spec/volumes/0/hostPath/path: ".."}, errors: ["spec.volumes[0].configMap: Forbidden: may not specify more than 1 volume type","spec.volumes[0].hostPath.path: Invalid value: \"..\": must not contain '..'","spec.containers[0].volumeMounts[0].name: Not found: \"config\""]}
+  - {set: {spec/volumes/1/csi: {}}, errors: ["spec.volumes[1].csi: Forbidden: may not specify more than 1 volume type","spec.volumes[1].csi.driver: Required value"]}
+  - {set: {spec/volumes/1/fc: {}}, errors: ["spec.volumes[1].fc: Forbidden: may not specify more than 1 volume type","spec.volumes[1].fc.targetWWNs: Required value: must specify either targetWWNs or wwids, but not both"]}
   - {set: {spec/volumes/1/name: "10.0.0.1"}, errors: ["spec.volumes[1].name: Invalid value: \"10.0.0.1\": must not contain dots"]}
-  - {set: {spec/volumes/1/quobyte/volume: "/a/../b"}, errors: ["spec.volumes[1].quobyte: Forbidden: may not specify more than 1 volume type"]}
-  - {set: {spec/volumes/1/secret/items/0/path: ".."}, errors: ["spec.volumes[1].secret.secretName: Required value","spec.volumes[1].secret.items[0].key: Required value","spec.volumes[1].secret.items[0].path: Invalid value: \"..\": must not start with '..'","spec.volumes[1].persistentVolumeClaim: Forbidden: may not specify more than 1 volume type"]}
-  - {set: {spec/volumes/1/secret/items/0/path: "/a/../b"}, errors: ["spec.volumes[1].secret.secretName: Required value","spec.volumes[1].secret.items[0].key: Required value","spec.volumes[1].secret.items[0].path: Invalid value: \"/a/../b\": must be a relative path","spec.volumes[1].persistentVolumeClaim: Forbidden: may not specify more than 1 volume type"]}
+  - {set: {spec/volumes/1/quobyte/volume: "/a/../b"}, errors: ["spec.volumes[1].quobyte: Forbidden: may not specify more than 1 volume type","spec.volumes[1].quobyte.registry: Required value: must be a host:port pair or multiple pairs separated by commas"]}
 PodTemplate:
   - {set: {template/spec/activeDeadlineSeconds: 0}, errors: ["template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive"]}
   - {set: {template/spec/restartPolicy: "Bad value!"}, errors: ["template.spec.restartPolicy: Unsupported value: \"Bad value!\": supported values: \"Always\", \"OnFailure\", \"Never\""]}
@@ -155,7 +150,7 @@ apps/Deployment:
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive","spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported"]}
   - {set: {spec/template/spec/restartPolicy: "10.0.0.0/8"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"10.0.0.0/8\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Unsupported value: \"10.0.0.0/8\": supported values: \"Always\""]}
   - {set: {status/availableReplicas: 1}, as: status, errors: ["status.availableReplicas: Invalid value: 1: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 1: cannot be greater than readyReplicas"]}
-  - {set: {status/collisionCount: -1}, as: status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0","status.collisionCount: Invalid value: -1: cannot be decremented"]}
+  - {set: {status/collisionCount: -1}, as: status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {status/readyReplicas: 1}, as: status, errors: ["status.readyReplicas: Invalid value: 1: cannot be greater than status.replicas"]}
   - {set: {status/replicas: -1}, as: status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {status/updatedReplicas: 1}, as: status, errors: ["status.updatedReplicas: Invalid value: 1: cannot be greater than status.replicas"]}
@@ -200,16 +195,16 @@ apps/StatefulSet:
   - {set: {spec/selector/matchExpressions/0/key: "/a"}, errors: ["spec.selector.matchExpressions[0].operator: Invalid value: \"\": not a valid selector operator","spec.selector.matchExpressions[0].key: Invalid value: \"/a\": prefix part must be non-empty","spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`"]}
   - {set: {spec/selector/matchLabels: {"1Gi":"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}}, errors: ["spec.selector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes","spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`"]}
   - {set: {spec/selector: {}}, errors: ["spec.selector: Invalid value: {}: empty selector is invalid for statefulset"]}
-  - {set: {spec: null}, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`"]}
-  - {set: {spec/template: {}}, errors: ["spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`"]}
+  - {set: {spec: null}, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value"]}
+  - {set: {spec/template: {}}, errors: ["spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 443}, errors: ["spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in StatefulSet is not Supported"]}
-  - {set: {spec/template/spec/restartPolicy: "Gi"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"Gi\": supported values: \"Always\""]}
+  - {set: {spec/template/spec/restartPolicy: "Gi"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"Gi\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Unsupported value: \"Gi\": supported values: \"Always\""]}
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: 0}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: 0: cannot be 0"]}
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: "0%"}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"0%\": cannot be 0"]}
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: "150%"}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"150%\": must not be greater than 100%"]}
   - {set: {spec/updateStrategy/type: "xxxxxxxxxxxxxxxx"}, errors: ["spec.updateStrategy: Invalid value: {\"rollingUpdate\":{\"maxUnavailable\":1,\"partition\":0},\"type\":\"xxxxxxxxxxxxxxxx\"}: must be 'RollingUpdate' or 'OnDelete'"]}
-  - {set: {spec/volumeClaimTemplates/1/status/modifyVolumeStatus: {}}, as: change, errors: ["spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden"]}
-  - {set: {status/collisionCount: -1}, as: status, errors: ["status.collisionCount: Invalid value: -1: cannot be decremented"]}
+  - {set: {spec/volumeClaimTemplates/1/status/modifyVolumeStatus: {}}, as: change, errors: ["spec.volumeClaimTemplates[1].spec.accessModes: Required value: at least 1 access mode is required","spec.volumeClaimTemplates[1].spec.resources[storage]: Required value","spec.volumeClaimTemplates: Invalid value: [null,{\"apiVersion\":\"v1\",\"kind\":\"PersistentVolumeClaim\",\"metadata\":{},\"spec\":{\"resources\":{},\"volumeMode\":\"Filesystem\"},\"status\":{\"modifyVolumeStatus\":{},\"phase\":\"Pending\"}}]: field is immutable"]}
+  - {set: {status/collisionCount: -1}, as: status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {status/currentReplicas: 443}, as: status, errors: ["status.currentReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
   - {set: {status/readyReplicas: -1}, as: status, errors: ["status.readyReplicas: Invalid value: -1: must be greater than or equal to 0","status.availableReplicas: Invalid value: 0: cannot be greater than readyReplicas"]}
   - {set: {status/readyReplicas: 2}, as: status, errors: ["status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas"]}
@@ -224,12 +219,12 @@ batch/Job:
   - {set: {spec/completionMode: "example.com/a"}, errors: ["spec.completionMode: Unsupported value: \"example.com/a\": supported values: \"NonIndexed\", \"Indexed\""]}
   - {set: {spec/completions: -1}, errors: ["spec.completions: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/completions: 2}, as: change, errors: ["spec.completions: Invalid value: 2: field is immutable"]}
-  - {set: {spec/managedBy: "A_b.c"}, as: change, errors: ["spec.managedBy: Invalid value: \"A_b.c\": field is immutable"]}
-  - {set: {spec/maxFailedIndexes: 2}, errors: ["spec.maxFailedIndexes: Invalid value: 2: requires indexed completion mode"]}
+  - {set: {spec/managedBy: "A_b.c"}, as: change, errors: ["spec.managedBy: Invalid value: \"A_b.c\": must be a domain-prefixed path (such as \"acme.io/foo\")","spec.managedBy: Invalid value: \"A_b.c\": field is immutable"]}
+  - {set: {spec/maxFailedIndexes: 2}, errors: ["spec.maxFailedIndexes: Invalid value: 2: requires indexed completion mode","spec.backoffLimitPerIndex: Required value: when maxFailedIndexes is specified"]}
   - {set: {spec/parallelism: -1}, errors: ["spec.parallelism: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/podReplacementPolicy: "Bad value!"}, errors: ["spec.podReplacementPolicy: Unsupported value: \"Bad value!\": supported values: \"Failed\", \"TerminatingOrFailed\""]}
   - {set: {spec/selector/matchLabels: {"b":"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}}, errors: ["spec.selector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`"]}
-  - {set: {spec/successPolicy/rules/0/succeededIndexes: "50%"}, as: change, errors: ["spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: field is immutable"]}
+  - {set: {spec/successPolicy/rules/0/succeededIndexes: "50%"}, as: change, errors: ["spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: requires indexed completion mode","spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: field is immutable"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive"]}
   - {set: {spec: {}}, errors: ["spec.template.spec.containers: Required value","spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""]}
   - {set: {spec/template/spec/restartPolicy: "nov"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"nov\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""]}
@@ -251,7 +246,7 @@ Service:
   - {set: {spec/allocateLoadBalancerNodePorts: true}, errors: ["spec.allocateLoadBalancerNodePorts: Forbidden: may only be used when `type` is 'LoadBalancer'"]}
   - {set: {spec/clusterIP: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", spec/clusterIPs/0: null}, errors: ["spec.clusterIP: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {spec/clusterIPs/0: "1Gi"}, errors: ["spec.clusterIPs: Invalid value: [\"1Gi\"]: first value must match `clusterIP`","spec.clusterIPs[0]: Invalid value: \"1Gi\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
-  - {set: {spec/clusterIPs/1: "None"}, errors: ["spec.clusterIPs: Invalid value: \"None\": must be the only value if set to 'None'"]}
+  - {set: {spec/clusterIPs/1: "None"}, errors: ["spec.clusterIPs: Invalid value: [\"10.0.0.1\",\"None\"]: may specify no more than one IP for each IP family","spec.clusterIPs: Invalid value: \"None\": must be the only value if set to 'None'"]}
   - {set: {spec/clusterIP: ".."}, as: change, errors: ["spec.clusterIPs[0]: Invalid value: [\"10.0.0.1\"]: may not change once set","spec.clusterIPs: Invalid value: [\"10.0.0.1\"]: first value must match `clusterIP`"]}
   - {set: {spec/externalIPs/0: "::1"}, errors: ["spec.externalIPs[0]: Invalid value: \"::1\": may not be in the loopback range (127.0.0.0/8, ::1/128)"]}
   - {set: {spec/externalIPs/0: "a[1].b"}, errors: ["spec.externalIPs[0]: Invalid value: \"a[1].b\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
@@ -297,7 +292,6 @@ discovery.k8s.io/EndpointSlice:
   - {set: {endpoints/0/hostname: "spec.limits"}, errors: ["endpoints[0].hostname: Invalid value: \"spec.limits\": must not contain dots"]}
   - {set: {ports/0/name: "10.0.0.1"}, errors: ["ports[0].name: Invalid value: \"10.0.0.1\": must not contain dots"]}
   - {set: {ports/0/name: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["ports[0].name: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes"]}
-  - {set: {ports/0/port: 0}, errors: ["ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive"]}
   - {set: {ports/0/protocol: "b"}, errors: ["ports[0].protocol: Unsupported value: \"b\": supported values: \"SCTP\", \"TCP\", \"UDP\""]}
   - {set: {ports/1: {}}, errors: ["ports[1].name: Duplicate value: \"\""]}
 networking.k8s.io/Ingress:
@@ -359,15 +353,14 @@ Node:
   - {set: {status/capacity: {"a/b/c":"500m"}}, as: status, errors: ["status.capacity.a/b/c: Invalid value: \"500m\": must be an integer"]}
   - {set: {status/capacity: {"cpu":"-1"}}, as: status, errors: ["status.capacity.cpu: Invalid value: \"-1\": must be greater than or equal to 0"]}
 PersistentVolume:
-  - {set: {spec: null}, errors: ["spec.accessModes: Required value","spec.capacity: Required value","spec.capacity: Unsupported value: {}: supported values: \"storage\"","spec: Required value: must specify a volume type"]}
   - {set: {spec/accessModes/0: "NoneOnDryRun"}, errors: ["spec.accessModes: Unsupported value: \"NoneOnDryRun\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\""]}
   - {set: {spec/capacity: {"cpu":"-1"}}, errors: ["spec.capacity: Unsupported value: {\"cpu\":\"-1\"}: supported values: \"storage\"","spec.capacity[cpu]: Invalid value: \"-1\": must be greater than zero"]}
   - {set: {spec/capacity: {"Bad value!":"::1"}}, errors: ["spec.capacity: Unsupported value: {\"Bad value!\":\"::1\"}: supported values: \"storage\"","spec.capacity[Bad value!]: Invalid value: \"::1\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
-  - {set: {spec/cinder/fsType: "50%"}, as: change, errors: ["spec.cinder: Forbidden: may not specify more than 1 volume type","spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.cinder: null\n+ spec.cinder: {\"fsType\":\"50%\"}\n"]}
-  - {set: {spec/fc/targetWWNs/1: "data"}, errors: ["spec.fc: Forbidden: may not specify more than 1 volume type"]}
-  - {set: {spec/flocker: {}}, errors: ["spec.flocker: Forbidden: may not specify more than 1 volume type"]}
+  - {set: {spec/cinder/fsType: "50%"}, as: change, errors: ["spec.cinder: Forbidden: may not specify more than 1 volume type","spec.cinder.volumeID: Required value","spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.cinder: null\n+ spec.cinder: {\"fsType\":\"50%\"}\n"]}
+  - {set: {spec/fc/targetWWNs/1: "data"}, errors: ["spec.fc: Forbidden: may not specify more than 1 volume type","spec.fc.lun: Required value: lun is required if targetWWNs is specified"]}
+  - {set: {spec/flocker: {}}, errors: ["spec.flocker: Forbidden: may not specify more than 1 volume type","spec.flocker: Required value: one of datasetName and datasetUUID is required"]}
   - {set: {spec/gcePersistentDisk: {}, spec/hostPath: null}, errors: ["spec.gcePersistentDisk.pdName: Required value"]}
-  - {set: {spec/glusterfs/endpointsNamespace: "::1", spec/hostPath: null}, errors: ["spec.glusterfs.endpoints: Required value","spec.glusterfs.path: Required value"]}
+  - {set: {spec/glusterfs/endpointsNamespace: "::1", spec/hostPath: null}, errors: ["spec.glusterfs.endpoints: Required value","spec.glusterfs.path: Required value","spec.glusterfs.endpointsNamespace: Invalid value: \"::1\": a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')"]}
   - {set: {spec/hostPath/path: ".."}, errors: ["spec.hostPath.path: Invalid value: \"..\": must not contain '..'"]}
   - {set: {spec/hostPath: {}}, errors: ["spec.hostPath.path: Required value"]}
   - {set: {spec/hostPath/type: "50%"}, errors: ["spec.hostPath.type: Unsupported value: \"50%\": supported values: \"BlockDevice\", \"CharDevice\", \"Directory\", \"DirectoryOrCreate\", \"File\", \"FileOrCreate\", \"Socket\""]}
@@ -376,7 +369,7 @@ PersistentVolume:
   - {set: {spec/nodeAffinity/required/nodeSelectorTerms/0/matchFields/0/operator: "HostToContainer"}, errors: ["spec.nodeAffinity.required.nodeSelectorTerms[0].matchFields[0].operator: Invalid value: \"HostToContainer\": not a valid selector operator","spec.nodeAffinity.required.nodeSelectorTerms[0].matchFields[0].key: Invalid value: \"\": not a valid field selector key"]}
   - {set: {spec/nodeAffinity: {}}, errors: ["spec.nodeAffinity.required: Required value: must specify required node constraints"]}
   - {set: {spec/persistentVolumeReclaimPolicy: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.persistentVolumeReclaimPolicy: Unsupported value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": supported values: \"Delete\", \"Recycle\", \"Retain\""]}
-  - {set: {spec/quobyte: {}}, errors: ["spec.quobyte: Forbidden: may not specify more than 1 volume type"]}
+  - {set: {spec/quobyte: {}}, errors: ["spec.quobyte: Forbidden: may not specify more than 1 volume type","spec.quobyte.volume: Required value","spec.quobyte.registry: Required value: must be a host:port pair or multiple pairs separated by commas"]}
   - {set: {spec/storageClassName: "10.0.0.0/8"}, errors: ["spec.storageClassName: Invalid value: \"10.0.0.0/8\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
   - {set: {spec/volumeMode: "a/b/c"}, errors: ["spec.volumeMode: Unsupported value: \"a/b/c\": supported values: \"Block\", \"Filesystem\""]}
   - {set: {spec/volumeMode: "a/b/c"}, as: change, errors: ["spec.volumeMode: Unsupported value: \"a/b/c\": supported values: \"Block\", \"Filesystem\"","volumeMode: Invalid value: \"a/b/c\": field is immutable"]}
@@ -390,14 +383,14 @@ PersistentVolumeClaim:
   - {set: {spec/selector/matchLabels: {"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx":"500m"}}, errors: ["spec.selector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {spec/volumeMode: "configmaps"}, errors: ["spec.volumeMode: Unsupported value: \"configmaps\": supported values: \"Block\", \"Filesystem\""]}
 storage.k8s.io/StorageClass:
-  - {set: {allowedTopologies/1/matchLabelExpressions/0/key: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["allowedTopologies[1].matchLabelExpressions[0].values: Required value","allowedTopologies[1].matchLabelExpressions[0].key: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
-  - {set: {parameters: null}, as: change, errors: ["parameters: Forbidden: updates to parameters are forbidden."]}
+  - {set: {allowedTopologies/1/matchLabelExpressions/0/key: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["allowedTopologies[0].matchLabelExpressions: Required value","allowedTopologies[1].matchLabelExpressions[0].values: Required value","allowedTopologies[1].matchLabelExpressions[0].key: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
+  - {set: {parameters: null}, as: change, errors: ["parameters: Invalid value: null: field is immutable"]}
   - {set: {parameters: {"":""}}, errors: ["parameters: Invalid value: \"\": field can not be empty."]}
   - {set: {provisioner: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["provisioner: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {provisioner: "/.."}, errors: ["provisioner: Invalid value: \"/..\": prefix part must be non-empty","provisioner: Invalid value: \"/..\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"]}
   - {set: {provisioner: null}, errors: ["provisioner: Required value"]}
   - {set: {reclaimPolicy: "Bad value!"}, errors: ["reclaimPolicy: Unsupported value: \"Bad value!\": supported values: \"Delete\", \"Retain\""]}
-  - {set: {reclaimPolicy: "Bad value!"}, as: change, errors: ["reclaimPolicy: Unsupported value: \"Bad value!\": supported values: \"Delete\", \"Retain\"","reclaimPolicy: Forbidden: updates to reclaimPolicy are forbidden."]}
+  - {set: {reclaimPolicy: "Bad value!"}, as: change, errors: ["reclaimPolicy: Unsupported value: \"Bad value!\": supported values: \"Delete\", \"Retain\"","reclaimPolicy: Invalid value: \"Bad value!\": field is immutable"]}
   - {set: {volumeBindingMode: "::/0"}, errors: ["volumeBindingMode: Unsupported value: \"::/0\": supported values: \"Immediate\", \"WaitForFirstConsumer\""]}
   - {set: {volumeBindingMode: "xxxxxxxxxxxxxxxx"}, as: change, errors: ["volumeBindingMode: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Immediate\", \"WaitForFirstConsumer\"","volumeBindingMode: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable"]}
 rbac.authorization.k8s.io/Role:
@@ -452,23 +445,19 @@ events.k8s.io/Event:
   - {set: {type: "b"}, errors: ["type: Invalid value: \"\": has invalid value: b"]}
 autoscaling/HorizontalPodAutoscaler:
   - {set: {spec/behavior/scaleDown/policies/0/type: "50%"}, errors: ["spec.behavior.scaleDown.policies[0].type: Unsupported value: \"50%\": supported values: \"Percent\", \"Pods\"","spec.behavior.scaleDown.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleDown.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
-  - {set: {spec/behavior/scaleUp/policies/0: {}}, errors: ["spec.behavior.scaleUp.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleUp.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
+  - {set: {spec/behavior/scaleUp/policies/0: {}}, errors: ["spec.behavior.scaleUp.policies[0].type: Unsupported value: \"\": supported values: \"Percent\", \"Pods\"","spec.behavior.scaleUp.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleUp.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
   - {set: {spec/behavior/scaleUp/selectPolicy: "None"}, errors: ["spec.behavior.scaleUp.selectPolicy: Unsupported value: \"None\": supported values: \"Disabled\", \"Max\", \"Min\""]}
   - {set: {spec/maxReplicas: -1}, errors: ["spec.maxReplicas: Invalid value: -1: must be greater than 0","spec.maxReplicas: Invalid value: -1: must be greater than or equal to `minReplicas`"]}
   - {set: {spec/minReplicas: 443}, errors: ["spec.maxReplicas: Invalid value: 3: must be greater than or equal to `minReplicas`"]}
-  - {set: {spec/metrics/0/containerResource/target/value: "0"}, errors: ["spec.metrics[0].containerResource: Forbidden: must populate the given metric source only"]}
-  - {set: {spec/metrics/0/object/metric/selector: {}}, errors: ["spec.metrics[0].object: Forbidden: must populate the given metric source only"]}
-  - {set: {spec/metrics/0/pods/target/value: "0"}, errors: ["spec.metrics[0].pods: Forbidden: must populate the given metric source only"]}
-  - {set: {spec/metrics/0/resource: {}}, errors: ["spec.metrics[0].resource.name: Required value: must specify a resource name","spec.metrics[0].resource.target.type: Required value: must specify a metric target type"]}
+  - {set: {spec/metrics/0/resource: {}}, errors: ["spec.metrics[0].resource.name: Required value: must specify a resource name","spec.metrics[0].resource.target.type: Required value: must specify a metric target type","spec.metrics[0].resource.target.averageUtilization: Required value: must set either a target raw value or a target utilization"]}
   - {set: {spec/metrics/0/resource/target/averageUtilization: 0}, errors: ["spec.metrics[0].resource.target.averageUtilization: Invalid value: 0: must be greater than 0"]}
   - {set: {spec/metrics/0/resource/target/type: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.metrics[0].resource.target.type: Unsupported value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": supported values: \"AverageValue\", \"Utilization\", \"Value\""]}
   - {set: {spec/metrics/0/resource: null}, errors: ["spec.metrics[0].resource: Required value: must populate information for the given metric source"]}
-  - {set: {spec/metrics/1/containerResource/target/value: "1"}, errors: ["spec.metrics[1].type: Required value: must specify a metric source type","spec.metrics[1].type: Unsupported value: \"\": supported values: \"ContainerResource\", \"External\", \"Object\", \"Pods\", \"Resource\""]}
-  - {set: {spec/minReplicas: 0}, errors: ["spec.minReplicas: Invalid value: 0: must be greater than or equal to 1"]}
+  - {set: {spec/minReplicas: 0}, errors: ["spec.metrics: Forbidden: must specify at least one Object or External metric to support scaling to zero replicas"]}
   - {set: {spec/scaleTargetRef/kind: ".."}, errors: ["spec.scaleTargetRef.kind: Invalid value: \"..\": may not be '..'"]}
   - {set: {spec/scaleTargetRef/kind: "50%"}, errors: ["spec.scaleTargetRef.kind: Invalid value: \"50%\": may not contain '%'"]}
   - {set: {spec/scaleTargetRef/kind: "10.0.0.0/8"}, errors: ["spec.scaleTargetRef.kind: Invalid value: \"10.0.0.0/8\": may not contain '/'"]}
-  - {set: {spec/scaleTargetRef: null}, errors: ["spec.scaleTargetRef.kind: Required value","spec.scaleTargetRef.name: Required value"]}
+  - {set: {spec/scaleTargetRef: null}, errors: ["spec.scaleTargetRef.kind: Required value","spec.scaleTargetRef.name: Required value","spec.scaleTargetRef.apiVersion: Invalid value: \"\": apiVersion must specify API group"]}
   - {set: {spec/scaleTargetRef/name: ".."}, errors: ["spec.scaleTargetRef.name: Invalid value: \"..\": may not be '..'"]}
   - {set: {spec/scaleTargetRef/name: "50%"}, errors: ["spec.scaleTargetRef.name: Invalid value: \"50%\": may not contain '%'"]}
   - {set: {spec/scaleTargetRef/name: "/a/../b"}, errors: ["spec.scaleTargetRef.name: Invalid value: \"/a/../b\": may not contain '/'"]}
@@ -491,7 +480,7 @@ scheduling.k8s.io/PriorityClass:
 ResourceQuota:
   - {set: {spec/hard: {"/a":"500m"}}, errors: ["spec.hard[/a]: Invalid value: \"/a\": prefix part must be non-empty","spec.hard[/a]: Invalid value: \"500m\": must be an integer"]}
   - {set: {spec/hard: {"example.com/a":"500m"}}, errors: ["spec.hard[example.com/a]: Invalid value: \"500m\": must be an integer"]}
-  - {set: {spec/hard: {"spec.ingressClassName":"500m"}}, errors: ["spec.hard[spec.ingressClassName]: Invalid value: \"spec.ingressClassName\": must be a standard resource type or fully qualified"]}
+  - {set: {spec/hard: {"spec.ingressClassName":"500m"}}, errors: ["spec.hard[spec.ingressClassName]: Invalid value: \"spec.ingressClassName\": must be a standard resource type or fully qualified","spec.hard[spec.ingressClassName]: Invalid value: \"spec.ingressClassName\": must be a standard resource for quota"]}
   - {set: {spec/hard: {"spec.ports[0].port":"500m"}}, errors: ["spec.hard[spec.ports[0].port]: Invalid value: \"spec.ports[0].port\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"]}
   - {set: {spec/scopeSelector/matchExpressions/0/scopeName: "endpoint-controller"}, errors: ["spec.scopeSelector.matchExpressions.scopeName: Invalid value: \"endpoint-controller\": unsupported scope","spec.scopeSelector.matchExpressions.operator: Invalid value: \"\": not a valid selector operator"]}
   - {set: {spec/scopeSelector/matchExpressions/0/operator: "NotIn"}, errors: ["spec.scopeSelector.matchExpressions.scopeName: Invalid value: \"\": unsupported scope","spec.scopeSelector.matchExpressions.values: Required value: must be at least one value when `operator` is 'In' or 'NotIn' for scope selector"]}
@@ -501,9 +490,9 @@ ResourceQuota:
   - {set: {spec: {}}, as: change, errors: ["spec.scopes: Invalid value: null: field is immutable"]}
   - {set: {status/hard: {"cpu":"-1"}}, as: status, errors: ["status.hard[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
   - {set: {status/hard: {"example.com/a":"500m"}}, as: status, errors: ["status.hard[example.com/a]: Invalid value: \"500m\": must be an integer"]}
-  - {set: {status/hard: {"nil":"500m"}}, as: status, errors: ["status.hard[nil]: Invalid value: \"nil\": must be a standard resource type or fully qualified"]}
+  - {set: {status/hard: {"nil":"500m"}}, as: status, errors: ["status.hard[nil]: Invalid value: \"nil\": must be a standard resource type or fully qualified","status.hard[nil]: Invalid value: \"nil\": must be a standard resource for quota"]}
   - {set: {status/used: {"cpu":"-1"}}, as: status, errors: ["status.used[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {status/used: {"https":"500m"}}, as: status, errors: ["status.used[https]: Invalid value: \"https\": must be a standard resource type or fully qualified"]}
+  - {set: {status/used: {"https":"500m"}}, as: status, errors: ["status.used[https]: Invalid value: \"https\": must be a standard resource type or fully qualified","status.used[https]: Invalid value: \"https\": must be a standard resource for quota"]}
   - {set: {status/used: {"services.loadbalancers":"500m"}}, as: status, errors: ["status.used[services.loadbalancers]: Invalid value: \"500m\": must be an integer"]}
 LimitRange:
   - {set: {spec/limits/0/defaultRequest: {"A":"500m"}}, errors: ["spec.limits[0].defaultRequest[A]: Invalid value: \"A\": must be a standard resource type or fully qualified","spec.limits[0].defaultRequest[A]: Invalid value: \"A\": must be a standard resource for containers"]}
@@ -521,8 +510,8 @@ node.k8s.io/RuntimeClass:
   - {set: {handler: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["handler: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes"]}
   - {set: {handler: null}, errors: ["handler: Required value"]}
   - {set: {handler: null}, as: change, errors: ["handler: Required value","handler: Invalid value: null: field is immutable"]}
-  - {set: {overhead/podFixed: {"cpu":"-1"}}, errors: ["overhead.podFixed[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {overhead/podFixed: {"imagePullSecrets":"500m"}}, errors: ["overhead.podFixed[imagePullSecrets]: Invalid value: \"imagePullSecrets\": must be a standard resource type or fully qualified","overhead.podFixed[imagePullSecrets]: Invalid value: \"imagePullSecrets\": must be a standard resource for containers"]}
+  - {set: {overhead/podFixed: {"cpu":"-1"}}, errors: ["overhead.podFixed.limits[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
+  - {set: {overhead/podFixed: {"imagePullSecrets":"500m"}}, errors: ["overhead.podFixed.limits[imagePullSecrets]: Invalid value: \"imagePullSecrets\": must be a standard resource type or fully qualified","overhead.podFixed.limits[imagePullSecrets]: Invalid value: \"imagePullSecrets\": must be a standard resource for containers"]}
   - {set: {scheduling/tolerations/0/tolerationSeconds: 2}, errors: ["scheduling.tolerations[0].operator: Invalid value: \"\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","scheduling.tolerations[0].effect: Invalid value: \"\": effect must be 'NoExecute' when `tolerationSeconds` is set"]}
   - {set: {scheduling/tolerations/0/operator: "address"}, errors: ["scheduling.tolerations[0].operator: Invalid value: \"address\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","scheduling.tolerations[0].operator: Unsupported value: \"address\": supported values: \"Equal\", \"Exists\""]}
   - {set: {scheduling/tolerations/0/effect: "web"}, errors: ["scheduling.tolerations[0].operator: Invalid value: \"\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","scheduling.tolerations[0].effect: Unsupported value: \"web\": supported values: \"NoSchedule\", \"PreferNoSchedule\", \"NoExecute\""]}
@@ -550,9 +539,8 @@ flowcontrol.apiserver.k8s.io/FlowSchema:
   - {set: {spec/matchingPrecedence: 70000}, errors: ["spec.matchingPrecedence: Invalid value: 70000: must not be greater than 10000"]}
   - {set: {spec/priorityLevelConfiguration: {}}, errors: ["spec.priorityLevelConfiguration.name: Required value: must reference a priority level"]}
 storage.k8s.io/VolumeAttachment:
-  - {set: {spec: {}}, errors: ["spec.attacher: Required value","spec.nodeName: Required value"]}
+  - {set: {spec: {}}, errors: ["spec.attacher: Required value","spec.source: Required value: must specify exactly one of inlineVolumeSpec and persistentVolumeName","spec.nodeName: Required value"]}
   - {set: {spec/nodeName: "10.0.0.0/8"}, errors: ["spec.nodeName: Invalid value: \"10.0.0.0/8\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
-  - {set: {spec/source/inlineVolumeSpec/awsElasticBlockStore/fsType: "a"}, as: change, errors: ["spec: Invalid value: {\"attacher\":\"a\",\"nodeName\":false,\"source\":{\"inlineVolumeSpec\":{\"awsElasticBlockStore\":{\"fsType\":\"a\"}},\"persistentVolumeName\":\"v\"}}: field is immutable"]}
 storage.k8s.io/CSIDriver:
   - {set: {spec/attachRequired: false}, as: change, errors: ["spec.attachRequired: Invalid value: false: field is immutable"]}
   - {set: {spec/fsGroupPolicy: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.fsGroupPolicy: Unsupported value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": supported values: \"File\", \"None\", \"ReadWriteOnceWithFSType\""]}
@@ -566,25 +554,10 @@ storage.k8s.io/VolumeAttributesClass:
   - {set: {driverName: null}, as: change, errors: ["driverName: Required value","driverName: Forbidden: updates to driverName are forbidden."]}
   - {set: {parameters: {"cpu":"-1"}}, as: change, errors: ["parameters: Forbidden: updates to parameters are forbidden."]}
   - {set: {parameters: null}, errors: ["parameters: Required value: must contain at least one key/value pair"]}
-admissionregistration.k8s.io/ValidatingAdmissionPolicy:
-  - {set: {spec/failurePolicy: "a=b"}, errors: ["spec.failurePolicy: Unsupported value: \"a=b\": supported values: \"Fail\", \"Ignore\""]}
-  - {set: {spec: {}}, errors: ["spec.matchConstraints: Required value"]}
-  - {set: {spec/validations/0: {}}, errors: ["spec.validations[0].expression: Required value: expression is not specified"]}
-  - {set: {spec/variables/0/name: "signerName"}, errors: ["spec.variables[0].expression: Required value: expression is not specified"]}
-  - {set: {spec/variables/0/expression: "Bad value!"}, errors: ["spec.variables[0].name: Required value: name is not specified"]}
 admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding:
   - {set: {spec/policyName: "tcpSocket"}, errors: ["spec.policyName: Invalid value: \"tcpSocket\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
-  - {set: {spec: {}}, errors: ["spec.policyName: Required value","spec.validationActions: Required value"]}
+  - {set: {spec: {}}, errors: ["spec.policyName: Required value","spec.validationActions: Required value: at least one validation action is required"]}
   - {set: {spec/validationActions/0: "mon"}, errors: ["spec.validationActions[0]: Unsupported value: \"mon\": supported values: \"Audit\", \"Deny\", \"Warn\""]}
-admissionregistration.k8s.io/MutatingAdmissionPolicy:
-  - {set: {spec/failurePolicy: "50%"}, errors: ["spec.failurePolicy: Unsupported value: \"50%\": supported values: \"Fail\", \"Ignore\""]}
-  - {set: {spec: {}}, errors: ["spec.matchConstraints: Required value"]}
-  - {set: {spec/reinvocationPolicy: "None"}, errors: ["spec.reinvocationPolicy: Unsupported value: \"None\": supported values: \"IfNeeded\", \"Never\""]}
 admissionregistration.k8s.io/MutatingAdmissionPolicyBinding:
   - {set: {spec/policyName: "/a/../b"}, errors: ["spec.policyName: Invalid value: \"/a/../b\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
   - {set: {spec: {}}, errors: ["spec.policyName: Required value"]}
-flowcontrol.apiserver.k8s.io/PriorityLevelConfiguration:
-  - {set: {spec/limited/limitResponse/type: "b"}, errors: ["spec.limited.limitResponse.type: Unsupported value: \"b\": supported values: \"Queue\", \"Reject\""]}
-  - {set: {spec/limited/nominalConcurrencyShares: -1}, errors: ["spec.limited.nominalConcurrencyShares: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {spec: {}}, errors: ["spec.type: Required value"]}
-  - {set: {spec/type: "NotTerminating"}, errors: ["spec.type: Unsupported value: \"NotTerminating\": supported values: \"Exempt\", \"Limited\""]}

@@ -80,7 +80,10 @@ fn autoscalers_and_disruption_budgets_need_valid_limits() {
         &[
             ("/spec/minReplicas", json!(5)),
             ("/spec/scaleTargetRef/name", json!("")),
-            ("/spec/metrics", json!([{ "type": "Pods", "resource": {} }])),
+            (
+                "/spec/metrics",
+                json!([{ "type": "Pods", "resource": { "name": "cpu" } }]),
+            ),
         ],
         &[
             "spec.scaleTargetRef.name: Required value",
@@ -146,6 +149,7 @@ fn leases_classes_and_quotas_are_validated() {
         &[
             "spec.hard[pods]: Invalid value: \"1.5\": must be an integer",
             "spec.hard[x]: Invalid value: \"x\": must be a standard resource type or fully qualified",
+            "spec.hard[x]: Invalid value: \"x\": must be a standard resource for quota",
         ],
     );
     assert_update_errors(

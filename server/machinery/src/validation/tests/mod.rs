@@ -255,11 +255,11 @@ const VALID_OBJECTS: &str = r#"
 - {apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: a}, spec: {fsGroupPolicy: File}}
 - {apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: a}, spec: {drivers: [{name: d, nodeID: n}]}}
 - {apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: a}, driverName: d, parameters: {a: b}}
-- {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: a}, spec: {matchConstraints: {resourceRules: []}, validations: [{expression: "true"}]}}
+- {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: a}, spec: {matchConstraints: {resourceRules: [{operations: [CREATE], apiGroups: [""], apiVersions: [v1], resources: [pods]}]}, validations: [{expression: "true"}]}}
 - {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: a}, spec: {policyName: p, validationActions: [Deny]}}
-- {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicy, metadata: {name: a}, spec: {matchConstraints: {resourceRules: []}, reinvocationPolicy: Never}}
+- {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicy, metadata: {name: a}, spec: {matchConstraints: {resourceRules: [{operations: [CREATE], apiGroups: [""], apiVersions: [v1], resources: [pods]}]}, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{}]"}}]}}
 - {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicyBinding, metadata: {name: a}, spec: {policyName: p}}
-- {apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: a}, spec: {type: Limited, limited: {}}}
+- {apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: a}, spec: {type: Limited, limited: {limitResponse: {type: Reject}}}}
 "#;
 
 fn valid_objects() -> Vec<Value> {
@@ -410,4 +410,19 @@ fn valid_objects_match_their_schemas() {
             check(schemas, schemas.get(definition), &object, &resource.kind);
         }
     }
+}
+
+#[test]
+fn an_update_is_not_rejected_for_an_error_of_the_stored_object() {
+    let mut stored = valid("Deployment");
+    stored["spec"]["minReadySeconds"] = json!(-1);
+    let resource = resource_of(&stored);
+    let mut new = stored.clone();
+    new["metadata"]["labels"] = json!({ "a": "b" });
+    assert_eq!(
+        lines(&validate_update(&resource, &new, &stored, "")),
+        [""; 0]
+    );
+    new["spec"]["minReadySeconds"] = json!(-2);
+    assert_eq!(validate_update(&resource, &new, &stored, "").len(), 1);
 }

@@ -69,6 +69,7 @@ fn a_service_needs_a_valid_type_and_keeps_its_address() {
         "Service",
         &[
             ("/spec/type", json!("ExternalName")),
+            ("/spec/clusterIP", Value::Null),
             ("/spec/clusterIPs", Value::Null),
         ],
         &["spec.externalName: Required value"],

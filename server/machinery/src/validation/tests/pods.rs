@@ -66,6 +66,8 @@ fn containers_may_use_only_volumes_and_claims_of_the_pod() {
         &[
             "spec.containers[0].volumeDevices[0].name: Invalid value: \"config\": can only use volume source type of \
            PersistentVolumeClaim or Ephemeral for block mode",
+            "spec.containers[0].volumeMounts[0].name: Invalid value: \"config\": must not already exist in volumeDevices",
+            "spec.containers[0].volumeDevices[0].name: Invalid value: \"config\": must not already exist in volumeMounts",
         ],
     );
     assert_create_errors(
@@ -127,7 +129,7 @@ fn container_fields_accept_only_valid_values() {
              \"spec.serviceAccountName\", \"status.hostIP\", \"status.hostIPs\", \"status.podIP\", \"status.podIPs\"",
             "spec.containers[0].env[2].valueFrom: Invalid value: \"\": may not be specified when `value` is not empty",
             "spec.containers[0].env[3].valueFrom: Invalid value: \"\": must specify one of: `fieldRef`, \
-             `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`",
+             `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`",
         ],
     );
     assert_create_errors(

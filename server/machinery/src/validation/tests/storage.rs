@@ -88,9 +88,9 @@ fn a_persistent_volume_needs_a_source_that_never_changes() {
             ("/spec/hostPath", Value::Null),
         ],
         &[
-            "spec.accessModes: Required value",
             "spec.capacity: Required value",
             "spec.capacity: Unsupported value: {}: supported values: \"storage\"",
+            "spec.accessModes: Required value",
             "spec: Required value: must specify a volume type",
         ],
     );
@@ -143,8 +143,8 @@ fn the_size_of_a_claim_can_only_grow() {
             ("/provisioner", json!("example.com/q")),
         ],
         &[
-            "provisioner: Forbidden: updates to provisioner are forbidden.",
-            "parameters: Forbidden: updates to parameters are forbidden.",
+            r#"parameters: Invalid value: {"a":"c"}: field is immutable"#,
+            r#"provisioner: Invalid value: "example.com/q": field is immutable"#,
         ],
     );
     assert_create_errors(

@@ -90,11 +90,7 @@ fn the_selector_of_a_workload_cannot_be_changed() {
             ("/spec/serviceName", json!("t")),
             ("/spec/replicas", json!(2)),
         ],
-        &[
-            "spec: Forbidden: updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
-           'updateStrategy', 'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are \
-           forbidden",
-        ],
+        &[r#"spec.serviceName: Invalid value: "t": field is immutable"#],
     );
 }
 

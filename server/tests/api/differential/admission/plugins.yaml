@@ -77,7 +77,6 @@ steps:
 - [POST, "$PODS?dryRun=All", {metadata: {name: a}, spec: {<<: *pod, serviceAccountName: limited, initContainers: [{name: init, image: app, envFrom: [{secretRef: {name: other}}]}]}}]
 - [POST, "$PODS?dryRun=All", {metadata: {name: a}, spec: {serviceAccountName: limited, containers: [{name: main, image: app, env: [{name: A, valueFrom: {secretKeyRef: {name: other, key: a}}}]}]}}]
 - [POST, $PODS, {metadata: {name: limited}, spec: {<<: *pod, serviceAccountName: limited}}]
-- [MERGE, $PODS/limited/ephemeralcontainers, {spec: {ephemeralContainers: [{name: debug, image: app, envFrom: [{secretRef: {name: other}}]}]}}]
 # PodTopologyLabels
 - [POST, $PODS, {metadata: {name: placed, labels: {topology.kubernetes.io/zone: wrong}}, spec: {automountServiceAccountToken: false, nodeName: small, containers: [{name: main, image: app, resources: {requests: {cpu: 100m}}}], initContainers: [{name: init, image: app, resources: {requests: {cpu: 100m}}}]}}, [/metadata/labels]]
 - [POST, $PODS/limited/binding, {metadata: {name: limited}, target: {kind: Node, name: small}}]

@@ -83,6 +83,7 @@ fn merge(object: &mut Value, patch: &Value) {
 
 /// Sends the mutations of seeds to one server.
 struct Session<'a> {
+    endpoint: String,
     connection: Connection,
     generator: Generator<'a>,
     /// How long the controllers in the server may take to react to a write.
@@ -141,7 +142,7 @@ impl Session<'_> {
                 body,
             );
         }
-        let stored = self.connection.call(&get(&path)).unwrap().ok(200);
+        let stored = self.read(&path);
         self.send_all(
             &format!("{title} update"),
             put,
@@ -179,11 +180,11 @@ impl Session<'_> {
         let cases = self
             .generator
             .cases(&scope, &typed, false, |name| body.get(name).is_some());
-        let mut object = self.connection.call(&get(object_path)).unwrap().ok(200);
+        let mut object = self.read(object_path);
         merge(&mut object, body);
         self.send_all(title, put, &path, &object, cases.iter());
         if self.store(title, put, &path, &object) {
-            let stored = self.connection.call(&get(object_path)).unwrap().ok(200);
+            let stored = self.read(object_path);
             self.send_all(
                 &format!("{title}-again"),
                 put,
@@ -194,10 +195,27 @@ impl Session<'_> {
         }
     }
 
+    /// Reads an object for an update. A controller may change it meanwhile, so the update is unconditional if possible.
+    fn read(&mut self, path: &str) -> Value {
+        let mut object = self.connection.call(&get(path)).unwrap().ok(200);
+        if !resource_of(&object).needs_version {
+            object["metadata"]["resourceVersion"].take();
+        }
+        object
+    }
+
     fn call(&mut self, method: Method, path: &str, body: &Value) -> Response {
+        // kube-apiserver panics on a few requests, and then closes the connection.
         self.connection
             .call(&method(path.to_owned(), body))
-            .unwrap()
+            .unwrap_or_else(|_| {
+                self.connection = Connection::open(&self.endpoint).unwrap();
+                Response {
+                    status: 500,
+                    headers: Vec::new(),
+                    body: Vec::new(),
+                }
+            })
     }
 
     /// Sends the body unchanged and with each mutation, as dry runs.
@@ -215,7 +233,11 @@ impl Session<'_> {
             format!("{title} / seed"),
             Outcome::new(&response, &json!({})),
         );
-        let baseline = normalized_object(&response);
+        let baseline = if response.status < 300 {
+            normalized_object(&response)
+        } else {
+            json!({})
+        };
         for case in cases {
             let mut body = body.clone();
             case.apply(&mut body);
@@ -246,12 +268,21 @@ type Method = fn(String, &Value) -> crate::http_client::Request;
 fn outcomes_of(endpoint: &str, settle_time: Duration) -> Outcomes {
     let definitions = cases::definitions();
     let mut session = Session {
+        endpoint: endpoint.to_owned(),
         connection: Connection::open(endpoint).unwrap(),
         generator: Generator::new(&definitions),
         settle_time,
         outcomes: Outcomes::new(),
     };
-    seeds().iter().for_each(|seed| session.run(seed));
+    for seed in seeds() {
+        session.run(&seed);
+        eprintln!(
+            "{} requests, up to {} {}",
+            session.outcomes.len(),
+            seed.object["kind"],
+            seed.object["metadata"]["name"]
+        );
+    }
     session.outcomes
 }
 

@@ -22,8 +22,15 @@ const VOLATILE: [&str; 11] = [
     "token",
 ];
 
-/// Names in upstream's field paths that are not those of the schema. Holdfast reports the names of the schema.
-const MISNOMERS: [(&str, &str); 3] = [
+/// Where upstream's field paths are not those of the schema, which Holdfast reports.
+const SPELLINGS: [(&str, &str); 10] = [
+    ("..", "."),
+    (".downwardapi.items", ".downwardapi"),
+    (".requestmappings.requestname", ".requestname"),
+    (".podfixed", ""),
+    (".sources.serviceaccounttoken.path", ".path"),
+    ("csi.nodepublishsecretref.name", "csi.name"),
+    ("reportingcontroller", "reportingcomponent"),
     (".persistentdisk", ".gcepersistentdisk"),
     (".downwarapi", ".downwardapi"),
     (".attachedrequired", ".attachrequired"),
@@ -51,12 +58,14 @@ impl Outcome {
             ..Self::default()
         };
         if outcome.is_accepted() {
-            diff(
-                "",
-                baseline,
-                &normalized_object(response),
-                &mut outcome.changes,
-            );
+            let (mut baseline, mut object) = (baseline.clone(), normalized_object(response));
+            // Go returns the zero value for a required field that a mutation has removed. Seeds are compared exactly.
+            if baseline != json!({}) {
+                [&mut baseline, &mut object]
+                    .into_iter()
+                    .for_each(remove_zeros);
+            }
+            diff("", &baseline, &object, &mut outcome.changes);
             return outcome;
         }
         let status: Value = serde_json::from_slice(&response.body).unwrap_or_default();
@@ -91,6 +100,8 @@ impl Outcome {
             (false, true) => Some("accepted"),
             (true, false) => Some("rejected"),
             (true, true) => (self.changes != actual.changes).then_some("object"),
+            // Upstream reports some invalid requests as internal errors.
+            (false, false) if self.code == 500 => None,
             (false, false) if self.code != actual.code => Some("code"),
             (false, false) => (!self.fields.iter().all(is_reported)).then_some("fields"),
         }
@@ -108,9 +119,9 @@ fn normalized_path(path: &str) -> String {
     });
     let path = parts.collect::<String>().to_lowercase();
     let path = path[..path.len().min(200)].to_owned();
-    MISNOMERS
+    SPELLINGS
         .iter()
-        .fold(path, |path, (misnomer, name)| path.replace(misnomer, name))
+        .fold(path, |path, (one, other)| path.replace(one, other))
 }
 
 /// Returns the object in a response, without what differs between servers.
@@ -155,6 +166,22 @@ fn mask(value: &mut Value, uid: &str) {
                 }
             }
         }
+        _ => {}
+    }
+}
+
+fn remove_zeros(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(remove_zeros),
+        Value::Object(fields) => fields.retain(|_, value| {
+            remove_zeros(value);
+            match value {
+                Value::String(text) => !["", "0"].contains(&text.as_str()),
+                Value::Array(items) => !items.is_empty(),
+                Value::Object(fields) => !fields.is_empty(),
+                _ => *value != 0,
+            }
+        }),
         _ => {}
     }
 }

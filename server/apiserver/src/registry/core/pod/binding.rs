@@ -26,6 +26,7 @@ impl Registry {
                 "name in URL does not match name in Binding object",
             ));
         }
+        check_target(&binding)?;
         let pod = Request {
             resource: meta::builtin("", "v1", "pods").clone(),
             target: Target {
@@ -40,6 +41,18 @@ impl Registry {
     }
 }
 
+fn check_target(binding: &Value) -> Result<(), Status> {
+    let target = &binding["target"];
+    if target["name"].text().is_empty() || !matches!(target["kind"].text(), "" | "Node") {
+        // Upstream uses this status code too.
+        return Err(Status::new(
+            Reason::Unknown,
+            "a pod can only be bound to a Node, by its name",
+        ));
+    }
+    Ok(())
+}
+
 /// Admits a Binding, and returns the pod with it applied.
 pub(crate) async fn plan(
     chain: &mut Chain<'_>,
@@ -50,18 +63,11 @@ pub(crate) async fn plan(
     let binding = chain
         .admit_body(meta::builtin("", "v1", "bindings"), binding.clone())
         .await?;
-    let target = &binding["target"];
-    if target["name"].text().is_empty() || !matches!(target["kind"].text(), "" | "Node") {
-        // Upstream uses this status code too.
-        return Err(Status::new(
-            Reason::Unknown,
-            "a pod can only be bound to a Node, by its name",
-        ));
-    }
+    check_target(&binding)?;
     check_unbound(&old.value, meta::field(&old.value, "name"))?;
     let mut new = old.clone();
     let pod = &mut new.value;
-    pod["spec"]["nodeName"] = target["name"].clone();
+    pod["spec"]["nodeName"] = binding["target"]["name"].clone();
     // The client may specify the UID and the resourceVersion as preconditions.
     for field in ["uid", "resourceVersion"] {
         let sent = meta::field(&binding, field);

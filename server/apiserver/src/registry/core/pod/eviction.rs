@@ -2,7 +2,7 @@
 //! concurrent drains never evict more pods than the budget allows.
 
 use holdfast_machinery::json::{Map, Value, json};
-use holdfast_machinery::meta::status::{ObjectRef, Reason, Status};
+use holdfast_machinery::meta::status::{ErrorType, FieldError, ObjectRef, Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_machinery::selector::labels::LabelSelector;
 use http::StatusCode;
@@ -35,6 +35,7 @@ impl Registry {
                 "name in URL does not match name in Eviction object",
             ));
         }
+        check_delete_options(request, &eviction["deleteOptions"])?;
         let mut delete_options = DeleteOptions::parse(&eviction["deleteOptions"], &request.query)?;
         delete_options.is_dry_run |= is_dry_run;
         (delete_options.is_eviction, delete_options.skips_admission) = (true, true);
@@ -42,6 +43,28 @@ impl Registry {
             .await?;
         Ok(success_response(StatusCode::CREATED))
     }
+}
+
+fn check_delete_options(request: &Request, options: &Value) -> Result<(), Status> {
+    const UNSAFE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+    if options[UNSAFE] == true {
+        let error = FieldError::new(
+            UNSAFE,
+            ErrorType::Invalid,
+            "can not be set for pod eviction, try after removing the option",
+        );
+        return Err(meta::invalid(
+            ApiResource::eviction(),
+            &request.target.name,
+            &[error.with_value(true)],
+        ));
+    }
+    if request.is_dry_run() && options["dryRun"].items().iter().any(|value| value != "All") {
+        return Err(Status::bad_request(
+            "Non-matching dry-run options in request and content",
+        ));
+    }
+    Ok(())
 }
 
 /// The maximum number of evictions in a budget that its controller has not observed yet.

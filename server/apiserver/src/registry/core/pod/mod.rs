@@ -33,8 +33,10 @@ impl Strategy for PodStrategy {
         if new["status"]["qosClass"].is_null() && old["status"]["qosClass"].is_string() {
             new["status"]["qosClass"] = old["status"]["qosClass"].clone();
         }
-        if subresource == "status" {
-            preserve_status(&old["status"], &mut new["status"]);
+        match subresource {
+            "resize" => defaulting::prepare_for_resize(new),
+            "status" => preserve_status(&old["status"], &mut new["status"]),
+            _ => {}
         }
         // Clients may omit the fields that admission or the scheduler has set.
         if subresource.is_empty() && new["spec"].is_object() {

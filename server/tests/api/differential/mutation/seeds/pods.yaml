@@ -16,7 +16,7 @@
     metadata:
       name: metadata
       finalizers: [example.com/keep]
-      ownerReferences: [{apiVersion: v1, kind: Namespace, name: default, uid: owner, controller: true}]
+      ownerReferences: [{apiVersion: example.com/v1, kind: Widget, name: owner, uid: owner, controller: true}]
       annotations:
         controller.kubernetes.io/pod-deletion-cost: "5"
         seccomp.security.alpha.kubernetes.io/pod: runtime/default
