@@ -5,6 +5,7 @@
 #   make explore        tests and fault injection with new seeds, for MINUTES=60
 #   make jepsen         fault injection on real clusters, as root: make jepsen MINUTES=3 NODES=3
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
+#   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in jepsen/kubernetes/go.mod
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make dist           an optimised, self-contained binary for servers; with profile-guided optimisation: PGO=1
 #   make bench          benchmarks: make bench WHAT="compare --members 3"; the list: make bench WHAT=--help
@@ -79,6 +80,12 @@ jepsen: test-build
 compare-api: test-build
 	@$(INSTALL) kubernetes
 	@jepsen/kubernetes/compare.sh
+
+kubernetes-data: MODULES = $(addprefix k8s.io/,kubernetes api apimachinery apiextensions-apiserver kube-aggregator)
+kubernetes-data:
+	@$(INSTALL) build go
+	go -C jepsen/kubernetes mod download $(MODULES)
+	cargo run --locked -p holdfast-machinery --bin import -- $$(go -C jepsen/kubernetes list -m -f '{{.Dir}}' $(MODULES))
 
 dist:
 	@$(INSTALL) build

@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness delays seeds browser clients library control-plane etcd-e2e upgrade doc mutants dist)
+parts=(faults controls robustness delays seeds browser clients kueue library control-plane etcd-e2e upgrade doc mutants dist)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
@@ -49,6 +49,12 @@ part_clients() {
   .ci/tools.sh clients
   tests --test api --test cluster -- --ignored operators:: kube_apiservers_storage
   HOLDFAST_BIN=$holdfast cargo test --locked --manifest-path server/tests/operators/etcd_client/Cargo.toml --target-dir target/etcd-client
+}
+
+# A real operator that depends on admission webhooks.
+part_kueue() {
+  .ci/tools.sh kueue
+  tests --test api -- --ignored kueue::
 }
 
 # The store as a dependency of a project outside of the workspace.

@@ -5,7 +5,7 @@
 #   build rocksdb                 build dependencies; the prebuilt RocksDB
 #   test etcd kubectl             for `make test`
 #   browser clients robustness    for parts of `make test-long`
-#   kubernetes kwok go cargo-deny
+#   kubernetes kueue kwok go cargo-deny
 #
 # Debian's packages are installed with apt. Everything else goes to $HOLDFAST_CACHE (default: ~/.cache/holdfast).
 set -euo pipefail
@@ -145,6 +145,17 @@ install_kwok() {
       sed -s '1i ---' node/fast/node-*.yaml node/heartbeat-with-lease/node-*.yaml pod/fast/pod-*.yaml) >"$out/kwok-stages.yaml"
   }
   cached kwok "$(version jepsen/kwok sigs.k8s.io/kwok)" build
+}
+
+# Kueue, with the CRDs and webhook configurations from its module.
+install_kueue() {
+  packages unshare:util-linux
+  build() {
+    go_build jepsen/kueue -o "$out/" tool
+    (cd "$(go -C jepsen/kueue list -m -f '{{.Dir}}' sigs.k8s.io/kueue)/config/components" &&
+      cat crd/bases/*.yaml webhook/manifests.yaml) >"$out/kueue.yaml"
+  }
+  cached kueue "$(version jepsen/kueue sigs.k8s.io/kueue)" build
 }
 
 # Test programs for client-go and kube-apiserver's storage package, the Python client, and protoc for etcd-client.

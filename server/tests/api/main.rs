@@ -20,6 +20,7 @@ mod harness;
 mod http_client;
 mod json_server;
 mod kubectl;
+mod kueue;
 mod limits;
 mod manifests;
 mod mutate;

@@ -1,4 +1,4 @@
-//! Measures the cost of server-side apply, managed fields, CEL validation rules and many CRDs.
+//! Measures the cost of server-side apply, managed fields, CEL validation rules, admission policies and many CRDs.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -36,6 +36,8 @@ const UPDATE: &str = "update of a Deployment, us";
 const UNMANAGED: &str = "update without managed fields, us";
 const MANAGED_FIELDS: &str = "overhead of managed fields, %";
 const RULES: &str = "update of a custom resource with 20 CEL rules, us";
+const UNMATCHED: &str = "update of a Deployment that none of 10 policies matches, us";
+const POLICIES: &str = "update of a Deployment with 10 policies, us";
 const INSTALL: &str = "time to install all CRDs, s";
 const MEMORY: &str = "memory with all CRDs, MB";
 const DISCOVERY: &str = "first discovery after a change, ms";
@@ -63,6 +65,11 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         setup.run(server, |plane| {
             prepare(plane)?;
             (0..rounds).try_for_each(|number| round(plane, number, &mut record))
+        })?;
+        setup.run(server, |plane| {
+            create_policies(plane)?;
+            prepare(plane)?;
+            (0..rounds).try_for_each(|_| policy_round(plane, &mut record))
         })?;
         if server == HOLDFAST && crds > 0 {
             setup.run_holdfast(|plane, holdfast| {
@@ -118,7 +125,7 @@ fn prepare(plane: &mut ControlPlane) -> Result<()> {
         .create(CRDS, &crd("ruled.example.com", 0, 1, &cel_schema()))?;
     plane.settle(Duration::from_secs(6))?;
     for client in 0..api::CLIENTS {
-        for kind in ["owned", "unowned"] {
+        for kind in ["owned", "unowned", "checked"] {
             plane.api.create(
                 DEPLOYMENTS,
                 &api::deployment(&format!("{kind}-{client}"), 0),
@@ -177,6 +184,64 @@ fn round(plane: &ControlPlane, number: u32, record: &mut dyn FnMut(&str, f64)) -
         ),
     };
     record(RULES, cost(&update)?);
+    Ok(())
+}
+
+/// Creates ten ValidatingAdmissionPolicies for the Deployments that have the label `checked`.
+fn create_policies(plane: &mut ControlPlane) -> Result<()> {
+    let group = "/apis/admissionregistration.k8s.io/v1";
+    let rule = json!({ "apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["deployments"] });
+    let constraints = json!({ "resourceRules": [rule], "objectSelector": { "matchLabels": { "checked": "true" } } });
+    let expressions = (0..2).flat_map(|number| {
+        [
+            format!("object.spec.replicas >= -{number}"),
+            format!("object.spec.template.spec.containers.all(c, !c.image.endsWith(':{number}-latest'))"),
+            format!("!('forbidden-{number}' in object.metadata.labels)"),
+            format!("object.metadata.name.matches('^[a-z0-9-]{{{number},}}$')"),
+            format!("object.spec.selector == oldObject.spec.selector || request.userInfo.username == 'user-{number}'"),
+        ]
+    });
+    for (number, expression) in expressions.enumerate() {
+        let name = format!("policy-{number}");
+        for (resource, spec) in [
+            (
+                "validatingadmissionpolicies",
+                json!({ "matchConstraints": constraints, "validations": [{ "expression": expression }] }),
+            ),
+            (
+                "validatingadmissionpolicybindings",
+                json!({ "policyName": name, "validationActions": ["Deny"] }),
+            ),
+        ] {
+            plane.api.create(
+                &format!("{group}/{resource}"),
+                &json!({ "metadata": { "name": name }, "spec": spec }),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn policy_round(plane: &ControlPlane, record: &mut dyn FnMut(&str, f64)) -> Result<()> {
+    let calls = &Cell::new(1);
+    let update = |kind: &'static str, is_checked: bool| {
+        move |client, _, _: &str| {
+            let name = format!("{kind}-{client}");
+            let mut deployment = api::deployment(&name, calls.replace(calls.get() + 1));
+            if is_checked {
+                deployment["metadata"]["labels"]["checked"] = json!("true");
+            }
+            ApiRequest::new(
+                Method::PUT,
+                format!("{DEPLOYMENTS}/{name}?fieldManager=holdfast-bench"),
+                &deployment,
+            )
+        }
+    };
+    let (unmatched, matched) = (update("owned", false), update("checked", true));
+    let both = costs(plane, &[(&plane.api, &unmatched), (&plane.api, &matched)])?;
+    record(UNMATCHED, both[0]);
+    record(POLICIES, both[1]);
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Generates files in `data/` from upstream sources. `data/README.md` explains where to get them.
+//! Generates files in `data/` from the Go modules of Kubernetes. `make kubernetes-data` runs it.
 
 mod enums;
 mod protobuf;
@@ -8,18 +8,25 @@ mod schemas;
 use std::error::Error;
 use std::process::ExitCode;
 
-const USAGE: &str = "usage: import schemas <_definitions.json> <directory of a Go module>...\n       import protobuf <directory of a Go module>...\n       import roles <directory of k8s.io/kubernetes>";
+const USAGE: &str =
+    "usage: import <directory of k8s.io/kubernetes> <directory of a Go module with API types>...";
+
+fn run(arguments: &[&str]) -> Result<(), Box<dyn Error>> {
+    let [kubernetes, modules @ ..] = arguments else {
+        return Err(USAGE.into());
+    };
+    if modules.is_empty() {
+        return Err(USAGE.into());
+    }
+    let types = protobuf::Types::load(modules)?;
+    schemas::import(kubernetes, &types)?;
+    protobuf::import(modules, &types)?;
+    roles::import(kubernetes)
+}
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let result: Result<(), Box<dyn Error>> = match arguments[..] {
-        ["schemas", source, ref dirs @ ..] if !dirs.is_empty() => schemas::import(source, dirs),
-        ["protobuf", ref dirs @ ..] if !dirs.is_empty() => protobuf::import(dirs),
-        ["roles", dir] => roles::import(dir),
-        _ => Err(USAGE.into()),
-    };
-    match result {
+    match run(&arguments.iter().map(String::as_str).collect::<Vec<_>>()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");

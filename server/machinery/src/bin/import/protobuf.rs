@@ -89,8 +89,7 @@ enum Wire {
     Map(Box<Wire>),
 }
 
-pub(crate) fn import(dirs: &[&str]) -> Result<(), Box<dyn Error>> {
-    let types = Types::load(dirs)?;
+pub(crate) fn import(dirs: &[&str], types: &Types) -> Result<(), Box<dyn Error>> {
     let mut sources = Vec::new();
     for dir in dirs {
         let module = module(Path::new(dir))?;

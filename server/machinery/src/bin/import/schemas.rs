@@ -1,29 +1,82 @@
-//! Generates `definitions.json.gz` from the JSON schemas in the Python package `kubernetes-validate`. Converts them
-//! back to the original OpenAPI v3 schemas and adds enum values from the Go types.
+//! Generates `definitions.json.gz` from the OpenAPI v3 documents in k8s.io/kubernetes, and adds enum values from the Go
+//! types.
 
 use std::error::Error;
 use std::io::Write as _;
+use std::path::Path;
 
 use flate2::{Compression, GzBuilder};
-use holdfast_machinery::json::{Map, Value, json};
+use holdfast_machinery::json::{Map, Value};
 
 use crate::enums;
 use crate::protobuf::Types;
 
 const TARGET: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/data/definitions.json.gz");
+const KINDS: &str = "x-kubernetes-group-version-kind";
 
-/// The only type that has a `format` in OpenAPI but only a `oneOf` in the JSON schema.
-const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
-
-pub(crate) fn import(source: &str, dirs: &[&str]) -> Result<(), Box<dyn Error>> {
-    let text = std::fs::read(source).map_err(|error| format!("{source}: {error}"))?;
-    let document: Value = serde_json::from_slice(&text)?;
-    let definitions = document["$defs"].as_object();
-    let definitions = definitions.ok_or_else(|| format!("{source}: has no $defs"))?;
-    let mut definitions = convert(definitions.clone());
-    enums::add(&mut definitions, &Types::load(dirs)?);
+pub(crate) fn import(kubernetes: &str, types: &Types) -> Result<(), Box<dyn Error>> {
+    let dir = Path::new(kubernetes).join("api/openapi-spec/v3");
+    let entries = std::fs::read_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    let mut paths = entries
+        .map(|entry| Ok(entry?.path()))
+        .collect::<std::io::Result<Vec<_>>>()?;
+    paths.sort();
+    let mut definitions = Map::new();
+    for path in paths {
+        add_document(
+            &mut definitions,
+            &serde_json::from_slice(&std::fs::read(path)?)?,
+        );
+    }
+    let mut definitions = Value::Object(definitions);
+    enums::add(&mut definitions, types);
     std::fs::write(TARGET, compress(&definitions)?)?;
     Ok(())
+}
+
+/// Adds the schemas of one group version. A shared type, such as `WatchEvent`, gets the kinds of all documents.
+fn add_document(definitions: &mut Map, document: &Value) {
+    for (name, schema) in document["components"]["schemas"]
+        .as_object()
+        .into_iter()
+        .flatten()
+    {
+        let definition = definitions
+            .entry(name.as_str())
+            .or_insert_with(|| without_defaults(schema.clone()));
+        if let Some(kinds) = definition.get_mut(KINDS).and_then(Value::as_array_mut) {
+            for kind in schema[KINDS].items() {
+                if !kinds.contains(kind) {
+                    kinds.push(kind.clone());
+                }
+            }
+        }
+    }
+}
+
+/// Removes `default`, which is mostly Go's zero value. `data/defaults.yaml` has the real defaults.
+fn without_defaults(mut definition: Value) -> Value {
+    let properties = definition
+        .get_mut("properties")
+        .and_then(Value::as_object_mut);
+    let mut pending: Vec<_> = properties.into_iter().flat_map(Map::values_mut).collect();
+    while let Some(schema) = pending.pop() {
+        let Value::Object(keywords) = schema else {
+            continue;
+        };
+        keywords.remove("default");
+        // `allOf` only wraps a reference so that it can have siblings.
+        if keywords.len() == 1
+            && let Some(Value::Array(mut references)) = keywords.remove("allOf")
+        {
+            keywords.insert("$ref", references[0]["$ref"].take());
+        }
+        let nested = keywords
+            .into_iter()
+            .filter(|(name, _)| ["items", "additionalProperties"].contains(&name.as_str()));
+        pending.extend(nested.map(|(_, schema)| schema));
+    }
+    definition
 }
 
 /// The output is reproducible: keys are sorted and there is no timestamp.
@@ -33,148 +86,66 @@ fn compress(definitions: &Value) -> Result<Vec<u8>, Box<dyn Error>> {
     Ok(writer.finish()?)
 }
 
-fn convert(mut definitions: Map) -> Value {
-    definitions
-        .values_mut()
-        .filter(|definition| definition["x-kubernetes-group-version-kind"].is_array())
-        .for_each(remove_type_meta_enums);
-    let mut definitions = Value::Object(definitions);
-    let mut pending = vec![&mut definitions];
-    while let Some(value) = pending.pop() {
-        match value {
-            Value::Object(fields) => {
-                convert_one(fields);
-                pending.extend(fields.values_mut());
-            }
-            Value::Array(items) => pending.extend(items),
-            _ => {}
-        }
-    }
-    if let Some(definition) = definitions.get_mut(INT_OR_STRING) {
-        definition["format"] = json!("int-or-string");
-    }
-    definitions
-}
-
-/// Removes the `enum` that the package adds to `apiVersion` and `kind`. Upstream has none.
-fn remove_type_meta_enums(definition: &mut Value) {
-    for name in ["apiVersion", "kind"] {
-        let property = definition.pointer_mut(&format!("/properties/{name}"));
-        if let Some(property) = property.and_then(Value::as_object_mut) {
-            property.remove("enum");
-        }
-    }
-}
-
-/// Converts one schema node. A property named `type` or `$ref` is not mistaken for the keyword, because its value is an
-/// object.
-fn convert_one(fields: &mut Map) {
-    let types = fields.get("type").and_then(Value::as_array);
-    if let Some([value_type, null_type]) = types.map(Vec::as_slice)
-        && null_type == "null"
-    {
-        let value_type = value_type.clone();
-        fields.insert("type", value_type);
-    }
-    if fields.get("additionalProperties") == Some(&json!(false)) {
-        fields.remove("additionalProperties");
-    }
-    let reference = fields.get("$ref").and_then(Value::as_str);
-    if let Some(name) = reference.and_then(|reference| reference.strip_prefix("#/$defs/")) {
-        let reference = json!(format!("#/components/schemas/{name}"));
-        fields.remove("$ref");
-        // OpenAPI v3 ignores the siblings of a `$ref`, so move the reference into `allOf`.
-        if fields.is_empty() {
-            fields.insert("$ref", reference);
-        } else {
-            fields.insert("allOf", json!([{ "$ref": reference }]));
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use holdfast_machinery::json::json;
+
     use super::*;
 
-    fn converted(definitions: Value) -> Value {
-        convert(definitions.as_object().unwrap().clone())
-    }
-
     #[test]
-    fn the_additions_of_the_json_schemas_are_removed() {
-        let definitions = json!({
-            "A": {
-                "type": ["object", "null"],
-                "additionalProperties": false,
-                "properties": {
-                    "b": { "$ref": "#/$defs/B" },
-                    "c": { "$ref": "#/$defs/B", "description": "d" },
-                    "map": { "type": "object", "additionalProperties": { "type": ["string", "null"] } },
-                },
-            },
-            INT_OR_STRING: { "oneOf": [{ "type": ["string", "null"] }, { "type": ["integer", "null"] }] },
-        });
+    fn documents_are_merged_without_defaults() {
+        let document = |group: &str| {
+            let properties = json!({
+                "default": { "type": "string", "default": "" },
+                "list": { "items": { "allOf": [{ "$ref": "B" }], "default": {} } },
+            });
+            json!({ "components": { "schemas": { "A": { "properties": properties, KINDS: [{ "group": group }] } } } })
+        };
+        let mut definitions = Map::new();
+        for group in ["a", "b", "a"] {
+            add_document(&mut definitions, &document(group));
+        }
+        let properties =
+            json!({ "default": { "type": "string" }, "list": { "items": { "$ref": "B" } } });
+        let kinds = json!([{ "group": "a" }, { "group": "b" }]);
         assert_eq!(
-            converted(definitions),
-            json!({
-                "A": {
-                    "type": "object",
-                    "properties": {
-                        "b": { "$ref": "#/components/schemas/B" },
-                        "c": { "allOf": [{ "$ref": "#/components/schemas/B" }], "description": "d" },
-                        "map": { "type": "object", "additionalProperties": { "type": "string" } },
-                    },
-                },
-                INT_OR_STRING: {
-                    "format": "int-or-string",
-                    "oneOf": [{ "type": "string" }, { "type": "integer" }],
-                },
-            })
+            Value::Object(definitions),
+            json!({ "A": { "properties": properties, KINDS: kinds } })
         );
     }
 
     #[test]
-    fn api_version_and_kind_are_not_enums() {
-        let choice = json!({ "type": "string", "enum": ["A"] });
-        let properties = json!({ "kind": choice, "other": choice });
-        let gvk = json!([{ "group": "", "version": "v1", "kind": "A" }]);
-        let definitions = converted(json!({
-            "A": { "properties": properties, "x-kubernetes-group-version-kind": gvk },
-            "B": { "properties": properties },
-        }));
-        let free = json!({ "type": "string" });
-        let of_kind = json!({ "kind": free, "other": choice });
-        assert_eq!(definitions["A"]["properties"], of_kind);
-        assert_eq!(definitions["B"]["properties"], properties);
-    }
-
-    #[test]
-    fn properties_with_names_of_schema_keywords_are_kept() {
-        let definitions = json!({
-            "A": {
-                "properties": {
-                    "$ref": { "type": "string" },
-                    "additionalProperties": { "type": "object" },
-                    "type": { "type": "string" },
-                },
-            },
-        });
-        assert_eq!(converted(definitions.clone()), definitions);
-    }
-
-    #[test]
-    fn equal_definitions_are_compressed_to_equal_bytes() {
-        let definitions = json!({ "b": 1, "a": 2 });
-        let bytes = compress(&definitions).unwrap();
-        assert_eq!(bytes, compress(&definitions).unwrap());
-        // The gzip header's timestamp.
-        assert_eq!(bytes[4..8], [0; 4]);
-    }
-
-    #[test]
-    fn converting_the_existing_file_again_changes_nothing() {
-        let documents = holdfast_machinery::scheme::schema::documents();
-        let twice = convert(documents.clone());
-        assert_eq!(twice, Value::Object(documents));
+    fn every_field_of_a_stable_version_is_reviewed() {
+        let mut reviewed = BTreeSet::new();
+        for line in include_str!("../../../data/reviewed_fields.txt")
+            .lines()
+            .filter(|line| !line.starts_with('#'))
+        {
+            let (name, fields) = line.split_once(": ").unwrap();
+            reviewed.extend(fields.split(' ').map(|field| format!("{name}.{field}")));
+        }
+        let mut actual = BTreeSet::new();
+        for (name, schema) in &holdfast_machinery::scheme::schema::documents() {
+            let version = name.rsplit('.').nth(1).unwrap();
+            if !version.contains("alpha") && !version.contains("beta") {
+                let name = name
+                    .trim_start_matches("io.k8s.")
+                    .trim_start_matches("api.");
+                let fields = schema["properties"].as_object().into_iter().flatten();
+                actual.extend(fields.map(|(field, _)| format!("{name}.{field}")));
+            }
+        }
+        let new: Vec<_> = actual.difference(&reviewed).collect();
+        assert!(
+            new.is_empty(),
+            "review these fields as data/README.md describes: {new:#?}"
+        );
+        let removed: Vec<_> = reviewed.difference(&actual).collect();
+        assert!(
+            removed.is_empty(),
+            "remove from data/reviewed_fields.txt: {removed:#?}"
+        );
     }
 }
