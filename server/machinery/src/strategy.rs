@@ -2,12 +2,17 @@
 //! [`crate::validation`] with the validation of CRDs and custom resources in [`crate::apiextensions`], and of the
 //! expressions in [`crate::admission`].
 
-use crate::admission;
 use crate::apiextensions::{self, crd};
 use crate::json::Value;
-use crate::meta::status::FieldError;
+use crate::meta::status::{ErrorType, FieldError};
 use crate::scheme::api_resource::ApiResource;
 use crate::validation::{self, Field};
+use crate::{admission, cel};
+
+const DEVICE_GROUP: &str = "resource.k8s.io";
+
+/// Longer selectors are rejected for their length.
+const MAX_SELECTOR_BYTES: usize = 10 * 1024;
 
 /// Validates a new object. It must already be defaulted, and have its generated name.
 pub fn validate_create(resource: &ApiResource, object: &Value) -> Vec<FieldError> {
@@ -20,6 +25,8 @@ pub fn validate_create(resource: &ApiResource, object: &Value) -> Vec<FieldError
         errors.extend(apiextensions::validate_custom_resource(custom, object));
     } else if resource.group == admission::GROUP {
         errors.extend(admission::compile_errors(&resource.kind, object, false));
+    } else if resource.group == DEVICE_GROUP {
+        check_device_selectors("spec", &object["spec"], &mut errors);
     }
     errors
 }
@@ -56,8 +63,40 @@ pub fn validate_update(
             .any(|field| new[field] != old[field])
     {
         errors.extend(admission::compile_errors(&resource.kind, new, true));
+    } else if resource.group == DEVICE_GROUP && new["spec"] != old["spec"] {
+        check_device_selectors("spec", &new["spec"], &mut errors);
     }
     errors
+}
+
+/// Checks the syntax of the CEL selectors in a part of a device class or a claim. The scheduler checks their types.
+fn check_device_selectors(path: &str, value: &Value, errors: &mut Vec<FieldError>) {
+    let source = value["cel"]["expression"].text();
+    if (1..=MAX_SELECTOR_BYTES).contains(&source.len())
+        && let Err(error) = cel::check_syntax(source)
+    {
+        let error = FieldError::new(
+            format!("{path}.cel.expression"),
+            ErrorType::Invalid,
+            format!("compilation failed: {error}"),
+        );
+        errors.push(error.with_value(source));
+    }
+    for name in [
+        "spec",
+        "devices",
+        "requests",
+        "exactly",
+        "firstAvailable",
+        "selectors",
+    ] {
+        if value[name].is_object() {
+            check_device_selectors(&format!("{path}.{name}"), &value[name], errors);
+        }
+        for (index, item) in value[name].items().iter().enumerate() {
+            check_device_selectors(&format!("{path}.{name}[{index}]"), item, errors);
+        }
+    }
 }
 
 fn is_crd(resource: &ApiResource) -> bool {

@@ -168,7 +168,7 @@ fn disabled(values: &Values) -> Result<Vec<AdmissionPlugin>, ConfigError> {
     Ok(disabled)
 }
 
-/// Converts the `--oidc-*` flags to one entry of `--authentication_config-config`.
+/// Converts the `--oidc-*` flags to one entry of `--authentication-config`.
 fn oidc(
     values: &Values,
 ) -> Result<Option<holdfast_machinery::auth::oidc::JwtAuthenticatorConfig>, ConfigError> {

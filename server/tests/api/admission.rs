@@ -356,6 +356,114 @@ fn a_webhook_can_protect_an_object_from_the_garbage_collector() {
 }
 
 #[test]
+fn the_controllers_delete_as_their_service_accounts_and_report_a_denial() {
+    let api = Api::start();
+    let validation = json!({ "expression": "'system:masters' in request.userInfo.groups", "messageExpression": "request.userInfo.username" });
+    let [mut policy, binding] =
+        policy("protect", json!({ "validations": [validation] }), &["Deny"]);
+    policy["spec"]["matchConstraints"]["resourceRules"] = rules("DELETE", "configmaps");
+    api.add_validating_policy([policy, binding]);
+    let maps = api.namespace("protected");
+    let owners = json!([{ "apiVersion": "v1", "kind": "Secret", "name": "gone", "uid": "1" }]);
+    api.create(
+        &maps,
+        &config_map_with("dependent", "ownerReferences", owners),
+    );
+    api.send(&delete("/api/v1/namespaces/protected")).ok(200);
+    api.wait("/api/v1/namespaces/protected", |namespace| {
+        namespace
+            .text()
+            .contains("denied request: system:serviceaccount:kube-system:namespace-controller")
+    });
+    api.read(&format!("{maps}/dependent"));
+}
+
+#[test]
+fn a_webhook_that_hangs_does_not_stop_the_controllers() {
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = calls.clone();
+    let server = JsonServer::start(move |_, _, _| {
+        counter.fetch_add(1, Ordering::Relaxed);
+        loop {
+            std::thread::park();
+        }
+    });
+    let api = Api::start();
+    let mut hook = webhook(&server, "configmaps");
+    hook["rules"] = rules("DELETE", "configmaps");
+    api.set_webhook("validating", &hook);
+    let owners = json!([{ "apiVersion": "v1", "kind": "Secret", "name": "gone", "uid": "1" }]);
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        api.create(
+            CONFIG_MAPS,
+            &config_map_with(name, "ownerReferences", owners.clone()),
+        );
+    }
+    eventually("concurrent calls", || calls.load(Ordering::Relaxed) >= 6);
+    api.namespace("other");
+    api.send(&delete("/api/v1/namespaces/other")).ok(200);
+    api.wait_until_gone("/api/v1/namespaces/other");
+}
+
+#[test]
+fn the_limit_on_work_does_not_let_a_client_skip_a_policy() {
+    let api = Api::start();
+    let validations = json!([{ "expression": "object.data.all(key, object == object) && false" }]);
+    api.add_validating_policy(policy(
+        "ignored",
+        json!({ "failurePolicy": "Ignore", "validations": validations }),
+        &["Deny"],
+    ));
+    let data: serde_json::Map<_, _> = (0..20_000)
+        .map(|key| (key.to_string(), json!("")))
+        .collect();
+    let map = json!({ "metadata": { "name": "large" }, "data": data });
+    api.send(&post(CONFIG_MAPS, &map)).ok(422);
+}
+
+#[test]
+fn a_mutation_cannot_add_an_unknown_field_or_change_the_kind() {
+    for (patch, message) in [
+        (
+            "path: '/dta', value: 'a'",
+            r#"strict decoding error: unknown field "dta""#,
+        ),
+        ("path: '/kind', value: 'Secret'", "kind cannot be changed"),
+    ] {
+        let api = Api::start();
+        let mutation = json!({ "patchType": "JSONPatch", "jsonPatch": { "expression": format!("[JSONPatch{{op: 'add', {patch}}}]") } });
+        let [policy, binding] = policy(
+            "typo",
+            json!({ "reinvocationPolicy": "Never", "mutations": [mutation] }),
+            &[],
+        );
+        api.create(&format!("{GROUP}/mutatingadmissionpolicies"), &policy);
+        api.create(
+            &format!("{GROUP}/mutatingadmissionpolicybindings"),
+            &binding,
+        );
+        api.send(&post(CONFIG_MAPS, &config_map("a")))
+            .assert_error_contains(403, "Invalid", message);
+    }
+}
+
+#[test]
+fn a_policy_sees_the_name_of_a_token_request() {
+    let api = Api::start();
+    let validations = json!([{ "expression": "object.metadata.name != 'default'" }]);
+    let [mut policy, binding] = policy("tokens", json!({ "validations": validations }), &["Deny"]);
+    policy["spec"]["matchConstraints"]["resourceRules"] = rules("CREATE", "serviceaccounts/token");
+    api.add_validating_policy([policy, binding]);
+    api.account("allowed");
+    let request = post(
+        "/api/v1/namespaces/default/serviceaccounts/default/token",
+        &json!({ "spec": {} }),
+    );
+    api.send(&request)
+        .assert_error_contains(422, "Invalid", "failed expression");
+}
+
+#[test]
 fn a_policy_that_runs_long_completes_or_exhausts_its_budget() {
     let api = Api::start();
     let validation =

@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_machinery::admission::policy::{Binding, Policy};
@@ -41,8 +40,6 @@ const MAX_BULKHEADS: usize = 256;
 pub(super) struct WebhookEntry {
     pub(super) webhook: Webhook,
     pub(super) client: Arc<webhook::Webhook>,
-    /// The built-in controllers do not call the webhook until then, because it has failed slowly.
-    pub(super) backoff_until: Mutex<Option<Instant>>,
 }
 
 /// A stored object with its key and its mod revision.
@@ -188,7 +185,6 @@ impl Admission {
             let entry = |webhook: Webhook| WebhookEntry {
                 client: self.storage.webhooks.get(&webhook.client_config),
                 webhook,
-                backoff_until: Mutex::default(),
             };
             Compiled::Webhooks(
                 Webhook::parse_all(object, is_mutating)

@@ -31,10 +31,6 @@ const YIELD_INTERVAL: Duration = Duration::from_millis(1);
 /// The maximum size of a webhook's response. The largest patch takes 4 MiB in base64.
 const MAX_RESPONSE_BYTES: usize = 6 << 20;
 
-/// The built-in controllers run one task at a time. After a failed call, they leave that webhook alone for this many
-/// times as long as the call took, so that a webhook that hangs does not stop them.
-const CONTROLLER_BACKOFF_FACTOR: u32 = 10;
-
 /// A request in the version that a rule matched.
 pub(super) struct Versioned<'a> {
     pub(super) resource: Arc<ApiResource>,
@@ -284,6 +280,10 @@ impl Chain<'_> {
                     self.session.may_run_long = false;
                     return Ok(result);
                 }
+                Err(Interrupt::RunsLong) if self.session.may_run_long => {
+                    let message = "an admission policy or match condition failed due to running out of cost budget; make the object smaller";
+                    return Err(Status::new(Reason::Invalid, message));
+                }
                 Err(Interrupt::RunsLong) => self.session.may_run_long = true,
                 Err(Interrupt::NeedsAuthorization(check)) => {
                     let decision = Box::pin(self.authorize(&check)).await;
@@ -485,15 +485,7 @@ impl Chain<'_> {
     }
 
     async fn send_review(&self, entry: &WebhookEntry, request: Value) -> Result<Response, String> {
-        let (webhook, start) = (&entry.webhook, Instant::now());
-        if self.request.is_internal
-            && entry
-                .backoff_until
-                .lock()
-                .is_some_and(|until| start < until)
-        {
-            return Err("the previous call has failed".to_owned());
-        }
+        let webhook = &entry.webhook;
         let uid = uuid::Uuid::new_v4().to_string();
         let review = webhook.review(request, &uid)?;
         let response = entry.client.call_with_limit(
@@ -505,9 +497,6 @@ impl Chain<'_> {
         let response = response
             .await
             .map_err(|error| format!("failed to call webhook: {error}"));
-        *entry.backoff_until.lock() = response
-            .is_err()
-            .then(|| start + start.elapsed() * CONTROLLER_BACKOFF_FACTOR);
         webhook.parse_response(&response?, &uid)
     }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use holdfast_machinery::apiextensions::crd::CLEANUP_FINALIZER;
 use holdfast_machinery::apiextensions::without_conversion;
-use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
+use super::deleter::{Deleter, Deletion};
 use super::garbagecollector;
 use super::graph::{Graph, PartialObject};
 use crate::meta;
@@ -16,7 +17,12 @@ use crate::registry::generic::delete::DeleteOptions;
 use crate::storage::KeyValue;
 
 /// Updates the status of a CRD, or finalizes its deletion.
-pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Result<bool, Status> {
+pub(super) async fn sync(
+    registry: &Registry,
+    deleter: &Deleter<'_>,
+    graph: &Graph,
+    key: &str,
+) -> Result<bool, Status> {
     let Some(object) = graph.get(key) else {
         return Ok(true);
     };
@@ -42,7 +48,7 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         crd_info.is_some_and(|crd_info| crd_info.crd_name == *name)
     });
     if let Some(resource) = resource
-        && !delete_all(registry, &without_conversion(resource)).await?
+        && !delete_all(registry, deleter, &without_conversion(resource)).await?
     {
         return Ok(false);
     }
@@ -50,17 +56,16 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
 }
 
 /// Deletes all objects of a resource. Returns whether all are gone; some may be waiting for finalizers.
-async fn delete_all(registry: &Registry, resource: &Arc<ApiResource>) -> Result<bool, Status> {
-    let delete_options = DeleteOptions {
-        policy: Some("Background".to_owned()),
-        skips_admission: true,
-        ..DeleteOptions::default()
-    };
+async fn delete_all(
+    registry: &Registry,
+    deleter: &Deleter<'_>,
+    resource: &Arc<ApiResource>,
+) -> Result<bool, Status> {
     let snapshot = registry.storage.snapshot();
-    let mut names = Vec::new();
+    let mut objects = Vec::new();
     let collect = |record: &KeyValue| {
         if let Some(object) = PartialObject::decode(&record.value) {
-            names.push((object.metadata.namespace, object.metadata.name));
+            objects.push(object.metadata);
         }
     };
     registry
@@ -68,13 +73,19 @@ async fn delete_all(registry: &Registry, resource: &Arc<ApiResource>) -> Result<
         .for_each(&snapshot, &resource.key("", ""), collect)
         .await?;
     let mut is_empty = true;
-    for (namespace, name) in names {
-        let deleted = registry.delete_internal(resource, &namespace, &name, &delete_options);
-        match deleted.await {
-            Ok(deleted) => is_empty &= deleted.is_deleted(),
-            Err(error) if error.reason == Reason::NotFound => {}
-            Err(error) => return Err(error),
-        }
+    for object in objects {
+        let options = DeleteOptions {
+            policy: Some("Background".to_owned()),
+            skips_admission: true,
+            ..DeleteOptions::default()
+        };
+        let deletion = deleter.delete(
+            garbagecollector::SERVICE_ACCOUNT,
+            resource,
+            &object,
+            options,
+        );
+        is_empty &= matches!(deletion.await?, Deletion::Gone);
     }
     Ok(is_empty)
 }

@@ -9,12 +9,16 @@ use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
+use super::deleter::{Deleter, Deletion};
 use super::graph::{FOREGROUND, Graph, Metadata, ORPHAN, OwnerReference, PartialObject};
 use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
 use crate::registry::generic::mutation::Mutation;
 use crate::storage::codec::StoredObject;
+
+/// The user of its deletes.
+pub(super) const SERVICE_ACCOUNT: &str = "generic-garbage-collector";
 
 /// Returns the served resource for an `apiVersion` and `kind`. If the stored version is no longer served, any other
 /// version is used. Only metadata is modified here, so no conversion webhook is needed.
@@ -137,6 +141,7 @@ fn owner_state(
 /// deleted.
 pub(super) async fn attempt_to_delete(
     registry: &Registry,
+    deleter: &Deleter<'_>,
     graph: &Graph,
     key: &str,
 ) -> Result<bool, Status> {
@@ -200,18 +205,8 @@ pub(super) async fn attempt_to_delete(
         resource_version: Some(revision.to_string()),
         ..DeleteOptions::default()
     };
-    let deleted = registry.delete_internal(
-        &resource,
-        &metadata.namespace,
-        &metadata.name,
-        &delete_options,
-    );
-    match deleted.await {
-        Ok(_) => Ok(true),
-        Err(error) if error.reason == Reason::NotFound => Ok(true),
-        Err(error) if error.reason == Reason::Conflict => Ok(false),
-        Err(error) => Err(error),
-    }
+    let deletion = deleter.delete(SERVICE_ACCOUNT, &resource, metadata, delete_options);
+    Ok(!matches!(deletion.await?, Deletion::Pending))
 }
 
 fn unblock_owners(object: &mut Value) {

@@ -7,6 +7,7 @@
 pub(crate) mod bootstrap;
 pub(crate) mod clusterroleaggregation;
 pub(crate) mod crd;
+mod deleter;
 pub(crate) mod endpoint_reconciler;
 pub(crate) mod garbagecollector;
 pub(crate) mod graph;
@@ -24,6 +25,7 @@ use holdfast_machinery::meta::status::Status;
 use tokio::time::Instant;
 
 use self::bootstrap::BootstrapState;
+use self::deleter::Deleter;
 use self::graph::{Graph, PartialObject, Task};
 use self::workqueue::WorkQueue;
 use crate::options::Host;
@@ -62,6 +64,19 @@ async fn run_as_leader(
     bootstrap::run(registry).await?;
     reconcile_endpoints(registry, host).await;
     bootstrap_state.set_done();
+    let (deleter, queue) = Deleter::new(registry);
+    tokio::select! {
+        result = run_tasks(registry, host, &deleter) => result,
+        () = deleter.run(queue) => Ok(()),
+    }
+}
+
+/// Builds the graph, and runs the tasks that its changes trigger.
+async fn run_tasks(
+    registry: &Registry,
+    host: &dyn Host,
+    deleter: &Deleter<'_>,
+) -> Result<(), Status> {
     let storage = &registry.storage;
     storage.read_barrier().await?;
     let defers_to_controller_manager = has_controller_manager(registry)?;
@@ -105,7 +120,7 @@ async fn run_as_leader(
                 deferred.insert(task);
                 continue;
             }
-            if !run_task(registry, &graph, &task).await {
+            if !run_task(registry, deleter, &graph, &task).await {
                 deferred.insert(task);
             }
             tokio::task::yield_now().await;
@@ -199,11 +214,13 @@ fn apply_event(graph: &mut Graph, event: &Event, tasks: &mut BTreeSet<Task>) {
 }
 
 /// Runs a task. Returns false if it must be retried.
-async fn run_task(registry: &Registry, graph: &Graph, task: &Task) -> bool {
+async fn run_task(registry: &Registry, deleter: &Deleter<'_>, graph: &Graph, task: &Task) -> bool {
     let result = match task {
-        Task::Crd(key) => crd::sync(registry, graph, key).await,
-        Task::Namespace(key) => namespace::sync(registry, graph, key).await,
-        Task::Dependent(key) => garbagecollector::attempt_to_delete(registry, graph, key).await,
+        Task::Crd(key) => crd::sync(registry, deleter, graph, key).await,
+        Task::Namespace(key) => namespace::sync(registry, deleter, graph, key).await,
+        Task::Dependent(key) => {
+            garbagecollector::attempt_to_delete(registry, deleter, graph, key).await
+        }
         Task::Owner(key) => garbagecollector::finalize_owner(registry, graph, key).await,
         Task::Protected(key) => volumeprotection::sync(registry, graph, key).await,
         Task::Quota(key) => resourcequota::sync(registry, graph, key).await,

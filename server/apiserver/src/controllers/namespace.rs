@@ -6,6 +6,7 @@ use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
+use super::deleter::{Deleter, Deletion};
 use super::garbagecollector;
 use super::graph::{Graph, PartialObject};
 use crate::meta;
@@ -16,14 +17,19 @@ use crate::registry::generic::delete::DeleteOptions;
 const KUBERNETES_FINALIZER: &str = "kubernetes";
 
 /// Reconciles a namespace. Returns false if it must be retried.
-pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Result<bool, Status> {
+pub(super) async fn sync(
+    registry: &Registry,
+    deleter: &Deleter<'_>,
+    graph: &Graph,
+    key: &str,
+) -> Result<bool, Status> {
     let Some(partial) = graph.get(key) else {
         return Ok(true);
     };
     if partial.metadata.deletion_timestamp.is_none() {
         return ensure_default_service_account(registry, &partial.metadata.name).await;
     }
-    delete_content(registry, graph, partial).await
+    delete_content(registry, deleter, graph, partial).await
 }
 
 /// Creates the `default` service account, which pods use if they name none.
@@ -60,6 +66,8 @@ struct RemainingContent {
     objects: BTreeMap<String, usize>,
     /// The number of objects by finalizer.
     finalizers: BTreeMap<String, usize>,
+    /// The first error of a delete.
+    error: Option<String>,
 }
 
 impl RemainingContent {
@@ -101,12 +109,20 @@ impl RemainingContent {
                 "ParsedGroupVersions",
                 "All legacy kube types successfully parsed".to_owned(),
             ),
-            (
-                "NamespaceDeletionContentFailure",
-                false,
-                "ContentDeleted",
-                "All content successfully deleted, may be waiting on finalization".to_owned(),
-            ),
+            match &self.error {
+                Some(error) => (
+                    "NamespaceDeletionContentFailure",
+                    true,
+                    "ContentDeletionFailed",
+                    format!("Failed to delete all resource types: {error}"),
+                ),
+                None => (
+                    "NamespaceDeletionContentFailure",
+                    false,
+                    "ContentDeleted",
+                    "All content successfully deleted, may be waiting on finalization".to_owned(),
+                ),
+            },
             (
                 "NamespaceContentRemaining",
                 true,
@@ -171,18 +187,15 @@ async fn update_conditions(
 /// Deletes all objects in a namespace, and removes its finalizer once none remain.
 async fn delete_content(
     registry: &Registry,
+    deleter: &Deleter<'_>,
     graph: &Graph,
     partial: &PartialObject,
 ) -> Result<bool, Status> {
     let name = &partial.metadata.name;
     let now = registry.storage.now();
-    let delete_options = DeleteOptions {
-        policy: Some("Background".to_owned()),
-        ..DeleteOptions::default()
-    };
     // The resource set must include recently created CRDs.
     registry.resource_sets.latest(&registry.storage).await?;
-    let mut is_empty = true;
+    let (mut is_empty, mut is_done) = (true, true);
     let mut remaining = RemainingContent::default();
     for (_, item) in graph.in_namespace(name) {
         let Some(resource) =
@@ -208,24 +221,34 @@ async fn delete_content(
         {
             continue;
         }
-        let deleted = registry
-            .delete_internal(resource, name, &item.metadata.name, &delete_options)
-            .await;
-        match deleted {
-            Ok(deleted) if deleted.is_deleted() => {}
-            Ok(deleted) => remaining.count(
-                resource,
-                meta::finalizers(&deleted.object.value).into_iter(),
-            ),
-            Err(error) if error.reason == Reason::NotFound => {}
-            Err(error) => return Err(error),
+        let options = DeleteOptions {
+            policy: Some("Background".to_owned()),
+            uid: Some(item.metadata.uid.clone()),
+            ..DeleteOptions::default()
+        };
+        match deleter
+            .delete("namespace-controller", resource, &item.metadata, options)
+            .await
+        {
+            Ok(Deletion::Gone) => {}
+            Ok(Deletion::Terminating(finalizers)) => {
+                remaining.count(resource, finalizers.iter().map(String::as_str))
+            }
+            Ok(Deletion::Pending) => is_done = false,
+            Err(error) => {
+                is_done = false;
+                remaining.count(resource, std::iter::empty());
+                remaining.error.get_or_insert(error.message);
+            }
         }
     }
     if !is_empty {
         // Each deletion triggers this task again.
         return match remaining.conditions(&meta::timestamp(now)) {
-            Some(conditions) => update_conditions(registry, name, &conditions).await,
-            None => Ok(true),
+            Some(conditions) => {
+                Ok(update_conditions(registry, name, &conditions).await? && is_done)
+            }
+            None => Ok(is_done),
         };
     }
     let namespaces = meta::builtin("", "v1", "namespaces");

@@ -52,6 +52,9 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 /// before.
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 
+/// How many deletes of the built-in controllers may wait for the same webhooks. Upstream has as many GC workers.
+const CONTROLLER_SEATS: usize = 20;
+
 /// Idle flows are evicted when there are more flows than this.
 const MAX_FLOWS: usize = 8192;
 
@@ -155,6 +158,8 @@ pub(crate) struct Bulkhead {
     pub(crate) flow_control: FlowControl,
     pub(crate) large_requests: Offload,
     pub(crate) decode_budget: DecodeBudget,
+    /// Limits the concurrent deletes of the built-in controllers.
+    pub(crate) controller_seats: Semaphore,
 }
 
 impl Default for Bulkhead {
@@ -163,6 +168,7 @@ impl Default for Bulkhead {
             flow_control: FlowControl::default(),
             large_requests: Offload::new(MAX_CONCURRENT_LARGE_REQUESTS),
             decode_budget: DecodeBudget::default(),
+            controller_seats: Semaphore::new(CONTROLLER_SEATS),
         }
     }
 }

@@ -44,7 +44,8 @@ pub struct Session {
 pub enum Interrupt {
     /// An expression asks the authorizer.
     NeedsAuthorization(Box<AuthorizationCheck>),
-    /// The evaluation needs [`Session::may_run_long`].
+    /// The evaluation has exceeded its limit on work, which [`Session::may_run_long`] raises. No failure policy applies to
+    /// this: the limit is Holdfast's own, and a client must not be able to skip a policy that upstream would evaluate.
     RunsLong,
 }
 
@@ -176,7 +177,6 @@ impl Compiler {
         };
         Evaluation {
             evaluator: self.0.evaluator(arena, &values, &session.decisions, work),
-            may_run_long: session.may_run_long,
             budget: budget.cost,
             is_out_of_budget: false,
         }
@@ -216,7 +216,6 @@ impl Compiler {
 /// Evaluates expressions with the same inputs and one budget.
 pub(super) struct Evaluation<'a> {
     evaluator: Evaluator<'a>,
-    may_run_long: bool,
     budget: u64,
     /// If set, no further expression can be evaluated.
     pub(super) is_out_of_budget: bool,
@@ -231,9 +230,7 @@ impl<'a> Evaluation<'a> {
         match self.evaluator.eval(program, &mut self.budget) {
             Ok(value) => Ok(Ok(value)),
             Err(EvalError::NeedsAuthorization(check)) => Err(Interrupt::NeedsAuthorization(check)),
-            Err(_) if self.evaluator.remaining_work() == 0 && !self.may_run_long => {
-                Err(Interrupt::RunsLong)
-            }
+            Err(_) if self.evaluator.remaining_work() == 0 => Err(Interrupt::RunsLong),
             Err(EvalError::OutOfBudget) => {
                 self.is_out_of_budget = true;
                 Ok(Err(OUT_OF_BUDGET.to_owned()))

@@ -21,7 +21,7 @@ use crate::json::Value;
 use crate::meta::status::{ErrorType, FieldError};
 use crate::scheme::api_resource::ApiResource;
 use crate::scheme::schema::Models;
-use crate::serializer::decode::decode_value;
+use crate::serializer::decode::{Decoded, decode_value};
 
 /// The API group of webhook configurations, policies and bindings.
 pub const GROUP: &str = "admissionregistration.k8s.io";
@@ -50,19 +50,18 @@ pub(crate) fn compile_errors(kind: &str, object: &Value, is_update: bool) -> Vec
     errors
 }
 
-/// Decodes an object that a webhook or a policy has patched. It keeps its type, and loses unknown fields.
-fn decode_patched(kind: &ApiResource, mut patched: Value) -> Result<Value, String> {
-    let fields = patched
-        .as_object_mut()
-        .ok_or("the result is not an object")?;
-    fields.insert("apiVersion", kind.api_version().into());
-    fields.insert("kind", kind.kind.as_str().into());
+/// Decodes an object that a webhook or a policy has patched. Unknown fields are dropped, and reported as strict errors.
+fn decode_patched(kind: &ApiResource, patched: Value) -> Result<Decoded, String> {
+    if patched["apiVersion"] != kind.api_version() || patched["kind"] != kind.kind {
+        return Err("apiVersion and kind cannot be changed".to_owned());
+    }
     let decoded = match (&kind.custom, kind.schema) {
         (Some(crd), _) => crate::apiextensions::coerce(crd, patched),
         (None, Some(model)) => decode_value(patched, Models::builtin(), model),
-        (None, None) => return Ok(patched),
+        (None, None) => Ok(Decoded {
+            value: patched,
+            strict_errors: Vec::new(),
+        }),
     };
-    decoded
-        .map(|decoded| decoded.value)
-        .map_err(|error| error.message)
+    decoded.map_err(|error| error.message)
 }

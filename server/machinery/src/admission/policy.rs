@@ -263,7 +263,16 @@ impl Policy {
             _ => fieldmanager::merge_configuration(kind, inputs.object, &change)
                 .map_err(|message| format!("error applying patch: {message}")),
         });
-        Ok(patched.and_then(|patched| decode_patched(kind, patched)))
+        let decoded = patched.and_then(|patched| decode_patched(kind, patched));
+        Ok(
+            decoded.and_then(|decoded| match decoded.strict_errors.is_empty() {
+                true => Ok(decoded.value),
+                false => Err(format!(
+                    "strict decoding error: {}",
+                    decoded.strict_errors.join(", ")
+                )),
+            }),
+        )
     }
 }
 

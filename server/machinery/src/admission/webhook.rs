@@ -217,6 +217,7 @@ impl Webhook {
         let patched = patched.map_err(|_| "an operation does not apply to the object".to_owned());
         patched
             .and_then(|patched| decode_patched(kind, patched))
+            .map(|decoded| decoded.value)
             .map_err(|message| {
                 let name = &self.name;
                 Status::internal_error(&format!(

@@ -74,12 +74,10 @@ pub(super) fn check_fully_qualified_name(name: &Field<'_>, errs: &mut ErrorList)
     }
 }
 
-/// Checks the size and the syntax of a CEL selector. The scheduler checks its types.
+/// Checks the size of a CEL selector. [`crate::strategy`] checks its syntax.
 pub(super) fn check_selector_expression(expression: &Field<'_>, errs: &mut ErrorList) {
     if expression.len() > MAX_DATA_BYTES {
         errs.too_long(expression, MAX_DATA_BYTES);
-    } else if let Err(error) = crate::cel::check_syntax(expression.as_str()) {
-        errs.invalid_str(expression, format!("compilation failed: {error}"));
     }
 }
 

@@ -42,6 +42,11 @@ pub(crate) fn load_configuration(path: &Path) -> Result<Configuration, String> {
                 .filter(|inline| !inline.is_null())
             {
                 Some(inline) => Configuration::parse(inline)?,
+                None if plugin["path"].text().is_empty() => {
+                    return Err(
+                        "the entry for PodSecurity needs `configuration` or `path`".to_owned()
+                    );
+                }
                 None => load_file(
                     FLAG,
                     &path.with_file_name("").join(plugin["path"].text()),

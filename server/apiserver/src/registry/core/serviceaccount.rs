@@ -50,8 +50,10 @@ impl Registry {
         if token_request["spec"]["expirationSeconds"].is_null() {
             token_request["spec"]["expirationSeconds"] = json!(DEFAULT_EXPIRATION);
         }
-        if meta::field(&token_request, "namespace").is_empty() {
-            token_request["metadata"]["namespace"] = json!(namespace);
+        for (field, value) in [("namespace", namespace), ("name", name)] {
+            if meta::field(&token_request, field).is_empty() {
+                token_request["metadata"][field] = json!(value);
+            }
         }
         request.auth.revalidate(&self.storage).await?;
         let mut token_request = self

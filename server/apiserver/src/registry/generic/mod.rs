@@ -168,21 +168,6 @@ impl Registry {
             .map(drop)
     }
 
-    /// Deletes an object, or starts its deletion, on behalf of the server.
-    pub(crate) async fn delete_internal(
-        &self,
-        resource: &Arc<ApiResource>,
-        namespace: &str,
-        name: &str,
-        delete_options: &DeleteOptions,
-    ) -> Result<WriteResult, Status> {
-        Box::pin(self.write(
-            &self.internal_request("delete", resource, namespace, name),
-            Mutation::Delete(delete_options),
-        ))
-        .await
-    }
-
     /// Executes a mutation. The first attempt uses the local replica, which may be stale; if it writes, the
     /// transaction detects that. Any other result is returned only after this member has caught up with the leader.
     pub(crate) async fn write(
@@ -418,6 +403,8 @@ impl Registry {
                 chain
                     .admit(&chain.attributes(Operation::Update, Some(old)), &mut new)
                     .await?;
+                // A webhook may have changed the name or the namespace.
+                update::check_name(request, &new.value)?;
                 new
             }
         };

@@ -15,6 +15,8 @@ use crate::request::path::Target;
 use crate::response::RestResponse;
 use crate::storage::codec::Object;
 
+const NAME_MISMATCH: &str = "name in URL does not match name in Binding object";
+
 impl Registry {
     /// Assigns an unscheduled pod to a node. The Binding names the pod, and so may the path.
     pub(crate) async fn bind(&self, request: &Request) -> Result<RestResponse, Status> {
@@ -22,9 +24,7 @@ impl Registry {
         ensure_namespace(&request.resource, &request.target.namespace, &mut binding)?;
         let name = meta::field(&binding, "name").to_owned();
         if !["", &name].contains(&request.target.name.as_str()) {
-            return Err(Status::bad_request(
-                "name in URL does not match name in Binding object",
-            ));
+            return Err(Status::bad_request(NAME_MISMATCH));
         }
         check_target(&binding)?;
         let pod = Request {
@@ -64,6 +64,9 @@ pub(crate) async fn plan(
         .admit_body(meta::builtin("", "v1", "bindings"), binding.clone())
         .await?;
     check_target(&binding)?;
+    if meta::field(&binding, "name") != meta::field(&old.value, "name") {
+        return Err(Status::bad_request(NAME_MISMATCH));
+    }
     check_unbound(&old.value, meta::field(&old.value, "name"))?;
     let mut new = old.clone();
     let pod = &mut new.value;
