@@ -7,16 +7,17 @@
 //!
 //! Each module imports only those before it in this list:
 //!
-//! - `error`, `meta`, [`options`], `metrics`, [`pki`], `flowcontrol`, `webhook`: shared building blocks;
+//! - `error`, `meta`, [`options`], `metrics`, [`pki`], `flowcontrol`, `webhook`, `proxy`: shared building blocks;
 //! - [`storage`]: the storage interface, the codec, the cacher and the reflector;
 //! - `authentication`, `authorization`;
 //! - `request`, `response`: parsed requests, content negotiation and response writers;
-//! - `discovery`: the served resources and their documents; [`audit`]: the audit log;
+//! - `discovery`: the served resources and their documents; `aggregator`: extension API servers; [`audit`]: the audit log;
 //! - `admission`: the admission plugins; `registry`: the verbs, and a strategy for each resource;
 //! - `controllers`: the background work of the leader;
 //! - `endpoints`: the filters and the handlers; `server`: [`ApiServer`], which assembles all of it.
 
 mod admission;
+mod aggregator;
 pub mod audit;
 mod authentication;
 mod authorization;
@@ -29,6 +30,7 @@ mod meta;
 mod metrics;
 pub mod options;
 pub mod pki;
+mod proxy;
 mod registry;
 mod request;
 mod response;

@@ -68,6 +68,18 @@ pub(crate) fn is_terminating(object: &Value) -> bool {
     object["metadata"]["deletionTimestamp"].is_string()
 }
 
+/// Returns whether an object has a status condition with all the fields of `condition`.
+pub(crate) fn has_condition(object: &Value, condition: &Value) -> bool {
+    let mut conditions = object["status"]["conditions"].items().iter();
+    conditions.any(|other| {
+        condition
+            .as_object()
+            .into_iter()
+            .flatten()
+            .all(|(name, value)| other[name] == *value)
+    })
+}
+
 /// Sets a status condition, replacing the one of the same type. `lastTransitionTime` is kept if the status is
 /// unchanged.
 pub(crate) fn set_condition(object: &mut Value, mut condition: Value, now: i64) {

@@ -1,11 +1,12 @@
 //! The options of the API server. The flags are those of kube-apiserver.
 
 use std::fmt::Display;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_machinery::auth::oidc;
+use holdfast_net::tls::Identity;
 
 /// An authorizer (`--authorization-mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +120,21 @@ pub struct AuditOptions {
     pub max_age_days: u64,
 }
 
+/// The options of connections to kubelets, pods and extension API servers.
+#[derive(Clone, Debug)]
+pub struct ProxyOptions {
+    /// The CAs of the kubelets' certificates. Without them, these are not verified.
+    pub kubelet_ca_file: Option<PathBuf>,
+    /// The client certificate for kubelets.
+    pub kubelet_identity: Option<Identity>,
+    /// The types of node addresses, in order of preference.
+    pub kubelet_address_types: Vec<String>,
+    /// The client certificate for extension API servers.
+    pub aggregator_identity: Option<Identity>,
+    /// Whether nodes and pods may have loopback addresses.
+    pub allows_loopback: bool,
+}
+
 /// The options of authentication, authorization, admission and auditing.
 #[derive(Clone, Debug)]
 pub struct AuthOptions {
@@ -164,6 +180,8 @@ pub struct AuthOptions {
     pub allow_privileged: bool,
     /// The audit log, if enabled.
     pub audit: Option<AuditOptions>,
+    /// How the server authenticates to kubelets and extension API servers.
+    pub proxy: ProxyOptions,
 }
 
 /// The general options of the API server.
@@ -175,6 +193,8 @@ pub struct Options {
     pub max_request_bytes: usize,
     /// The port that is advertised in the endpoints of `default/kubernetes`.
     pub port: u16,
+    /// The address that this member advertises there while it has a leader.
+    pub advertise_address: Option<IpAddr>,
     /// Requests that take longer than this are logged.
     pub slow_request_threshold: Duration,
     /// The range of cluster IPs.
@@ -194,11 +214,17 @@ pub struct ServiceCidr {
 
 impl ServiceCidr {
     /// Returns the range that contains an address, or `None` unless the prefix length is between 8 and 30.
-    pub fn new(address: Ipv4Addr, prefix_len: u32) -> Option<Self> {
+    fn new(address: Ipv4Addr, prefix_len: u32) -> Option<Self> {
         (8..=30).contains(&prefix_len).then(|| Self {
             base: u32::from(address) & (u32::MAX << (32 - prefix_len)),
             prefix_len,
         })
+    }
+
+    /// Parses a range such as `10.96.0.0/12`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (address, prefix_len) = text.split_once('/')?;
+        Self::new(address.parse().ok()?, prefix_len.parse().ok()?)
     }
 
     /// Returns the first IP, which belongs to the `default/kubernetes` Service.

@@ -12,13 +12,14 @@ use tokio::sync::watch;
 
 use crate::admission::Admission;
 use crate::admission::plugin::podsecurity::load_configuration;
+use crate::aggregator::Aggregator;
 use crate::audit::{Audit, Backend};
 use crate::authentication::{Authenticator, TokenAuthenticators};
 use crate::authorization::Authorizer;
-use crate::controllers;
 use crate::controllers::bootstrap::BootstrapState;
 use crate::discovery::ResourceSetCache;
 use crate::endpoints::Handler;
+use crate::endpoints::filters::priority::Classifier;
 use crate::endpoints::ui::UiHandler;
 use crate::flowcontrol::decode_budget::DecodeBudget;
 use crate::flowcontrol::{FlowControl, MAX_CONCURRENT_LARGE_REQUESTS};
@@ -28,6 +29,7 @@ use crate::registry::Registry;
 use crate::storage::Storage;
 use crate::storage::client::StorageClient;
 use crate::webhook::{Webhook, load_webhook};
+use crate::{controllers, proxy};
 
 /// [`AuthOptions`] with the contents of the files that they name.
 pub struct AuthConfig {
@@ -36,6 +38,7 @@ pub struct AuthConfig {
     authorization_webhook: Option<Webhook>,
     pod_security: podsecurity::Configuration,
     audit: Option<Audit>,
+    clients: proxy::Clients,
 }
 
 impl AuthConfig {
@@ -53,6 +56,7 @@ impl AuthConfig {
             .as_deref()
             .map(|path| load_webhook("authorization-webhook-config-file", path));
         Ok(Self {
+            clients: proxy::Clients::open(&options.proxy)?,
             tokens: TokenAuthenticators::open(&options)?,
             authorization_webhook: webhook.transpose()?,
             pod_security: options
@@ -117,6 +121,10 @@ impl ApiServer {
                 auth_options.clone(),
                 auth.pod_security,
             ),
+            aggregator: Aggregator::new(
+                resource_sets.clone(),
+                auth_options.proxy.aggregator_identity.clone(),
+            ),
             options,
             auth_options: auth_options.clone(),
             metrics: metrics.clone(),
@@ -130,7 +138,9 @@ impl ApiServer {
             registry,
             auth_options,
             audit: auth.audit,
+            classifier: Classifier::default(),
             flow_control: FlowControl::default(),
+            clients: auth.clients,
             large_requests: Offload::new(MAX_CONCURRENT_LARGE_REQUESTS),
             bootstrap_state: BootstrapState::default(),
             metrics,
@@ -148,6 +158,8 @@ impl ApiServer {
         tokio::join!(
             handler.resource_sets.run(&handler.storage),
             handler.authorizer.rbac.run(&handler.storage),
+            handler.classifier.run(&handler.storage),
+            handler.registry.aggregator.run(&handler.storage),
             controllers::run(&handler.registry, &*handler.host, &handler.bootstrap_state),
         );
     }

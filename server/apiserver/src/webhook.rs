@@ -334,7 +334,7 @@ impl Webhook {
     }
 }
 
-fn service_address(service: &Value, name: &str, port: u16) -> Result<Address, String> {
+pub(crate) fn service_address(service: &Value, name: &str, port: u16) -> Result<Address, String> {
     let spec = &service["spec"];
     let text = |field: &str| spec[field].as_str().unwrap_or_default();
     match text("type") {

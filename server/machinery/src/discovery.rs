@@ -55,18 +55,6 @@ pub fn groups(scheme: &Scheme) -> Value {
     })
 }
 
-/// Returns the `APIGroup` for `/apis/<group>`, or `None` if the group does not exist.
-pub fn group(scheme: &Scheme, group: &str) -> Option<Value> {
-    let groups = by_group_version(scheme).into_iter();
-    let mut found = groups
-        .filter(|known| known.name == group && !group.is_empty())
-        .map(|known| legacy_group(&known));
-    let mut document = found.next()?;
-    document["kind"] = json!("APIGroup");
-    document["apiVersion"] = json!("v1");
-    Some(document)
-}
-
 /// Returns the `APIResourceList` for `/api/v1` or `/apis/<group>/<version>`, or `None` if it is not served.
 pub fn resources(scheme: &Scheme, group: &str, version: &str) -> Option<Value> {
     let mut resources = Vec::new();
@@ -453,12 +441,10 @@ mod tests {
             "storagemigration.k8s.io",
         ];
         assert_eq!(names, expected);
-        let item = group(Scheme::builtin(), "autoscaling").unwrap();
+        let index = expected.iter().position(|name| *name == "autoscaling");
         assert_eq!(
-            item,
+            groups(Scheme::builtin())["groups"][index.unwrap()],
             json!({
-                "kind": "APIGroup",
-                "apiVersion": "v1",
                 "name": "autoscaling",
                 "preferredVersion": { "groupVersion": "autoscaling/v2", "version": "v2" },
                 "versions": [
@@ -467,8 +453,6 @@ mod tests {
                 ],
             })
         );
-        assert!(group(Scheme::builtin(), "").is_none());
-        assert!(group(Scheme::builtin(), "example.com").is_none());
     }
 
     #[test]

@@ -10,16 +10,18 @@
 //! 2. [`scheme`]: API resources, their schemas and their defaults;
 //! 3. [`selector`], [`serializer`], `pruning`, [`conversion`], [`patch`], [`printers`], [`openapi`], [`discovery`];
 //! 4. [`validation`], [`cel`], [`auth`];
-//! 5. [`apiextensions`], [`fieldmanager`];
+//! 5. [`apiextensions`], [`fieldmanager`], [`aggregation`], [`flowcontrol`];
 //! 6. [`admission`], [`strategy`].
 
 pub mod admission;
+pub mod aggregation;
 pub mod apiextensions;
 pub mod auth;
 pub mod cel;
 pub mod conversion;
 pub mod discovery;
 pub mod fieldmanager;
+pub mod flowcontrol;
 pub mod json;
 pub mod meta;
 pub mod openapi;

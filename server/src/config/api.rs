@@ -1,11 +1,12 @@
 //! The flags shared with kube-apiserver: authentication, authorization, admission and audit.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, SocketAddr};
 
 use holdfast_apiserver::options::{
-    AdmissionPlugin, AuditOptions, AuthOptions, AuthorizationMode, RequestHeaderOptions,
-    ServiceCidr,
+    AdmissionPlugin, AuditOptions, AuthOptions, AuthorizationMode, ProxyOptions,
+    RequestHeaderOptions, ServiceCidr,
 };
+use holdfast_net::tls::Identity;
 use serde_json::json;
 
 use super::values::Values;
@@ -92,6 +93,7 @@ pub(super) fn api_auth(values: &Values) -> Result<AuthOptions, ConfigError> {
         disabled_plugins: disabled(values)?,
         admission_config: path("admission-control-config-file"),
         allow_privileged: values.boolean("allow-privileged"),
+        proxy: proxy(values)?,
         audit: path("audit-log-path").map(|file| AuditOptions {
             path: file,
             policy: path("audit-policy-file"),
@@ -103,6 +105,85 @@ pub(super) fn api_auth(values: &Values) -> Result<AuthOptions, ConfigError> {
             max_age_days: values.number("audit-log-maxage"),
         }),
     })
+}
+
+/// Returns the certificate and the key that two flags name.
+pub(super) fn identity(
+    values: &Values,
+    certificate: &str,
+    key: &str,
+) -> Result<Option<Identity>, ConfigError> {
+    let paths = [certificate, key].map(|flag| optional_path(values.string(flag)));
+    require(
+        paths[0].is_some() == paths[1].is_some(),
+        &format!("--{certificate} and --{key} must be set together"),
+    )?;
+    let [certificate, key] = paths;
+    Ok(certificate
+        .zip(key)
+        .map(|(certificate, key)| Identity { certificate, key }))
+}
+
+fn proxy(values: &Values) -> Result<ProxyOptions, ConfigError> {
+    const FLAG: &str = "kubelet-preferred-address-types";
+    const TYPES: [&str; 5] = [
+        "Hostname",
+        "InternalDNS",
+        "InternalIP",
+        "ExternalDNS",
+        "ExternalIP",
+    ];
+    let kubelet_address_types = values.list(FLAG);
+    if let Some(name) = kubelet_address_types
+        .iter()
+        .find(|name| !TYPES.contains(&name.as_str()))
+    {
+        return Err(invalid_value(values, FLAG, name, &TYPES.join(", ")));
+    }
+    Ok(ProxyOptions {
+        kubelet_ca_file: optional_path(values.string("kubelet-certificate-authority")),
+        kubelet_identity: identity(values, "kubelet-client-certificate", "kubelet-client-key")?,
+        kubelet_address_types,
+        aggregator_identity: identity(values, "proxy-client-cert-file", "proxy-client-key-file")?,
+        allows_loopback: values.boolean("allow-loopback-backends"),
+    })
+}
+
+/// Returns the URL that `--secure-port` and `--bind-address` describe, if they are set.
+pub(super) fn secure_url(values: &Values) -> Result<Option<String>, ConfigError> {
+    if !values.is_set("secure-port") {
+        require(
+            !values.is_set("bind-address"),
+            "--bind-address requires --secure-port",
+        )?;
+        return Ok(None);
+    }
+    require(
+        !values.is_set("listen-api-urls"),
+        "--secure-port and --listen-api-urls cannot be set together",
+    )?;
+    let text = values.string("bind-address");
+    let address = text
+        .parse()
+        .map_err(|_| invalid_value(values, "bind-address", text, "an IP address"))?;
+    Ok(Some(format!(
+        "https://{}",
+        SocketAddr::new(address, values.number("secure-port"))
+    )))
+}
+
+pub(super) fn advertise_address(values: &Values) -> Result<Option<IpAddr>, ConfigError> {
+    let text = values.string("advertise-address");
+    match text.parse::<IpAddr>() {
+        _ if text.is_empty() => Ok(None),
+        Ok(address) if !address.is_loopback() && !address.is_unspecified() => Ok(Some(address)),
+        _ => Err(invalid_value(
+            values,
+            "advertise-address",
+            text,
+            "an IP address that other machines can reach",
+        )),
+    }
 }
 
 fn modes(values: &Values) -> Result<Vec<AuthorizationMode>, ConfigError> {
@@ -209,10 +290,7 @@ fn oidc(
 
 pub(super) fn service_cidr(values: &Values) -> Result<ServiceCidr, ConfigError> {
     let text = values.string("service-cluster-ip-range");
-    let network = text.split_once('/').and_then(|(address, bits)| {
-        ServiceCidr::new(address.parse::<Ipv4Addr>().ok()?, bits.parse().ok()?)
-    });
-    network.ok_or_else(|| {
+    ServiceCidr::parse(text).ok_or_else(|| {
         invalid_value(
             values,
             "service-cluster-ip-range",

@@ -104,6 +104,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "api-cert-dir" Str, "" Supported "Certificate directory of the Kubernetes API; missing certificates are generated. Defaults to pki in the data directory.";
     "guard-registry" Bool, "true" Supported "Reject writes and anonymous reads of the Kubernetes API's keys (/registry/) through the etcd API.";
     "insecure-peers" Bool, "false" Supported "Allow the Kubernetes API with a peer port that lacks mTLS. Also set by HOLDFAST_INSECURE_PEERS.";
+    "allow-loopback-backends" Bool, "false" Supported "Connect to nodes and pods that have loopback addresses. For clusters on one machine.";
     "client-shards" Int(0, 1024), "0" Supported "Number of threads that serve client connections; 0 means one per core.";
     "memory-budget" Size, "512MiB" Supported "Approximate total memory, at least 64MiB. The key index has priority; values and caches share the rest.";
     "wal-direct-writes" Bool, "true" Supported "Write the WAL with direct I/O, if the file system supports it.";
@@ -112,6 +113,11 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "end-with-stdin" Bool, "false" Supported "Shut down when standard input is closed, so that the node exits with its parent process.";
 
     [Api]
+    "secure-port" Int(0, 65535), "0" Supported "Port of the Kubernetes API with TLS, as an alternative to --listen-api-urls.";
+    "bind-address" Str, "0.0.0.0" Supported "IP address for --secure-port.";
+    "advertise-address" Str, "" Supported "IP address at which pods reach this member's API. By default, that of its client URL.";
+    "tls-cert-file" Str, "" Supported "Serving certificate of the Kubernetes API. With it, nothing is generated in --api-cert-dir.";
+    "tls-private-key-file" Str, "" Supported "Key of --tls-cert-file.";
     "authorization-mode" List, "Node,RBAC" Supported "Ordered list of authorizers: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny.";
     "anonymous-auth" Bool, "true" Supported "Allow anonymous requests. They can read health and version, unless RBAC grants more.";
     "client-ca-file" Str, "" Supported "CA for client certificates, in addition to ca.crt in --api-cert-dir.";
@@ -141,6 +147,12 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "requestheader-uid-headers" List, "" Supported "Request headers with the user's UID.";
     "requestheader-group-headers" List, "X-Remote-Group" Supported "Request headers with the user's groups.";
     "requestheader-extra-headers-prefix" List, "X-Remote-Extra-" Supported "Prefixes of request headers with extra user attributes.";
+    "proxy-client-cert-file" Str, "" Supported "Client certificate for requests that are forwarded to extension API servers.";
+    "proxy-client-key-file" Str, "" Supported "Key of --proxy-client-cert-file.";
+    "kubelet-client-certificate" Str, "" Supported "Client certificate for requests to kubelets, such as for logs and exec.";
+    "kubelet-client-key" Str, "" Supported "Key of --kubelet-client-certificate.";
+    "kubelet-certificate-authority" Str, "" Supported "CA of the kubelets' serving certificates. Without it, they are not verified.";
+    "kubelet-preferred-address-types" List, "Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP" Supported "Types of node addresses for connections to kubelets, in order of preference.";
     "enable-admission-plugins" List, "" Supported "Admission plugins that must be enabled. All supported ones are by default; others are rejected.";
     "disable-admission-plugins" List, "" Supported "Admission plugins to disable, such as ServiceAccount.";
     "admission-control-config-file" Str, "" Supported "File with an AdmissionConfiguration that sets the defaults and exemptions of PodSecurity.";
@@ -151,6 +163,10 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "audit-log-maxsize" Int(0, 1 << 30), "100" Supported "Size in megabytes at which the audit log is rotated; 0 disables rotation.";
     "audit-log-maxbackup" Int(0, MAX), "100" Supported "Maximum number of rotated audit logs to keep; 0 means no limit.";
     "audit-log-maxage" Int(0, MAX), "366" Supported "Maximum number of days to keep rotated audit logs; 0 means no limit.";
+    "etcd-servers" List, "" NoEffect "etcd servers. The Kubernetes API always uses the store of its own member.";
+    "etcd-cafile" Str, "" NoEffect "CA of --etcd-servers.";
+    "etcd-certfile" Str, "" NoEffect "Client certificate for --etcd-servers.";
+    "etcd-keyfile" Str, "" NoEffect "Key of --etcd-certfile.";
     "service-account-lookup" Bool, "true" NoEffect "Check that a token's service account exists. Always enabled.";
     "authentication-token-webhook-version" Choice(&["v1"]), "v1" NoEffect "API version of TokenReview. Always v1.";
     "authorization-webhook-version" Choice(&["v1"]), "v1" NoEffect "API version of SubjectAccessReview. Always v1.";

@@ -48,6 +48,10 @@ pub struct Config {
     pub listen_api_urls: Vec<ListenUrl>,
     /// The certificate directory of the Kubernetes API.
     pub api_cert_dir: PathBuf,
+    /// The serving certificate of the Kubernetes API, if it is not in that directory.
+    pub api_identity: Option<holdfast_net::tls::Identity>,
+    /// The address at which pods reach the Kubernetes API of this member.
+    pub advertise_address: Option<std::net::IpAddr>,
     /// Authentication, authorization, admission and audit settings of the Kubernetes API.
     pub api_auth: holdfast_apiserver::options::AuthOptions,
     /// The range of Service cluster IPs.
@@ -238,6 +242,13 @@ impl Config {
             warnings =
                 Vec::from_iter(has_other_flags.then_some(ConfigWarning::ConfigFileOverrides(path)));
         }
+        if let Some(url) = api::secure_url(&values)? {
+            values.set(
+                known_flag("listen-api-urls"),
+                url,
+                values.origin("secure-port"),
+            )?;
+        }
         // A command line that replaces etcd has at least one of these flags. Without any, serve the Kubernetes API.
         let mut url_and_cluster_flags = CLIENT_URL_FLAGS
             .iter()
@@ -349,9 +360,25 @@ impl Config {
                  members can reach that port, pass --insecure-peers (or set HOLDFAST_INSECURE_PEERS=true)"
             )));
         }
+        if values.is_set("tls-cert-file") && values.is_set("api-cert-dir") {
+            return Err(ConfigError::Invalid(
+                "--tls-cert-file and --api-cert-dir cannot be set together".to_owned(),
+            ));
+        }
+        if values.is_set("tls-cert-file")
+            && values.is_set("requestheader-client-ca-file")
+            && !values.is_set("client-ca-file")
+        {
+            return Err(ConfigError::Invalid(
+                "--requestheader-client-ca-file with --tls-cert-file requires --client-ca-file"
+                    .to_owned(),
+            ));
+        }
         Ok(Self {
             client_tls,
             api_cert_dir,
+            api_identity: api::identity(values, "tls-cert-file", "tls-private-key-file")?,
+            advertise_address: api::advertise_address(values)?,
             api_auth: api::api_auth(values)?,
             service_cidr: api::service_cidr(values)?,
             guards_registry: values.boolean("guard-registry"),

@@ -46,6 +46,7 @@ pub(super) fn build(
         holdfast_version: HOLDFAST_VERSION,
         max_request_bytes: config.store.max_request_bytes,
         port,
+        advertise_address: config.advertise_address,
         slow_request_threshold: config.slow_request,
         service_cidr: config.service_cidr,
         client_ca,

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_apiserver::pki::{KUBECONFIG, Pki};
 use holdfast_net::dialer::Dialer;
 use holdfast_net::listener::Socket;
-use holdfast_net::tls::{AllowedNames, Settings, Tls, certificates_pem};
+use holdfast_net::tls::{AllowedNames, ClientAuthMode, Settings, Tls, certificates_pem};
 use holdfast_store::internal::bootstrap::StartError as MemberError;
 use holdfast_store::internal::metrics::Metrics;
 
@@ -59,36 +59,52 @@ pub(super) fn load_for_api(
         .map(|address| address.ip())
         .chain([config.service_cidr.first().into()])
         .collect();
-    let opened = Pki::open(dir, &addresses).and_then(|pki| {
-        pki.write_kubeconfig(&config.store.data_dir.join(KUBECONFIG), *first)?;
-        let client_ca_file = config.api_auth.client_ca_file.clone();
+    let open = || {
+        let mut client_cas = Vec::from_iter(config.api_auth.client_ca_file.clone());
+        let identity = match &config.api_identity {
+            Some(identity) => Some(identity.clone()),
+            None => {
+                let pki = Pki::open(dir, &addresses)?;
+                pki.write_kubeconfig(&config.store.data_dir.join(KUBECONFIG), *first)?;
+                client_cas.splice(..0, pki.settings().ca_file);
+                pki.settings().identity
+            }
+        };
         let proxy = config
             .api_auth
             .request_header
             .as_ref()
             .map(|proxy| proxy.client_ca_file.clone());
-        let settings = Settings {
-            extra_ca_file: client_ca_file.clone(),
+        let tls = Tls::open(Settings {
+            identity,
+            // Without a CA, the system's would be trusted.
+            client_auth: if client_cas.is_empty() {
+                ClientAuthMode::Disabled
+            } else {
+                ClientAuthMode::Optional
+            },
+            ca_file: client_cas.first().cloned(),
+            extra_ca_file: client_cas.get(1).cloned(),
             proxy_ca_file: proxy.clone(),
-            ..pki.settings()
-        };
-        let tls = Tls::open(settings)?;
-        let generated_ca = Some(dir.join("ca.crt"));
+            ..Settings::default()
+        })?;
         Ok((
             Some(tls),
-            [
-                certificates_pem(generated_ca.iter().chain(&client_ca_file))?,
-                certificates_pem(&proxy)?,
-            ],
+            [certificates_pem(&client_cas)?, certificates_pem(&proxy)?],
         ))
-    });
-    opened.map_err(|source| StartError::Certificates {
-        dir: dir.display().to_string(),
+    };
+    open().map_err(|source| StartError::Certificates {
+        dir: config
+            .api_identity
+            .as_ref()
+            .map_or(dir, |identity| &identity.certificate)
+            .display()
+            .to_string(),
         source,
     })
 }
 
-/// Logs whether objects can be accessed without going through the Kubernetes API.
+/// Logs whether objects can be accessed without going through the Kubernetes API, and whether kubelets are verified.
 pub(super) fn log_registry_guard(config: &Config) {
     if config.guards_registry {
         tracing::info!(
@@ -97,6 +113,12 @@ pub(super) fn log_registry_guard(config: &Config) {
     } else {
         tracing::warn!(
             "--guard-registry=false: etcd clients can read and write every object, bypassing RBAC"
+        );
+    }
+    let proxy = &config.api_auth.proxy;
+    if proxy.kubelet_identity.is_some() && proxy.kubelet_ca_file.is_none() {
+        tracing::warn!(
+            "the certificates of kubelets are not verified; set --kubelet-certificate-authority"
         );
     }
     if let Some(url) = config.unauthenticated_peer_url() {

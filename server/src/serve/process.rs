@@ -227,19 +227,23 @@ fn log_config(config: &Config) {
 /// Returns a function that formats the banner, which suggests first commands to an interactive user.
 fn banner(config: &Config) -> impl FnOnce(SocketAddr) -> String + use<> {
     let data_dir = config.store.data_dir.display().to_string();
-    let kubectl = config.listen_api_urls.first().map(|url| {
-        let flags = if url.is_secure() {
-            format!("--kubeconfig {data_dir}/{KUBECONFIG}")
-        } else {
-            format!("--server {url}")
-        };
-        let web_ui = if url.is_secure() {
-            format!("kubectl {flags} proxy            # then open http://127.0.0.1:8001/\n  ")
-        } else {
-            String::new()
-        };
-        format!("kubectl {flags} get namespaces\n  {web_ui}")
-    });
+    let kubectl = config
+        .listen_api_urls
+        .first()
+        .filter(|_| config.api_identity.is_none())
+        .map(|url| {
+            let flags = if url.is_secure() {
+                format!("--kubeconfig {data_dir}/{KUBECONFIG}")
+            } else {
+                format!("--server {url}")
+            };
+            let web_ui = if url.is_secure() {
+                format!("kubectl {flags} proxy            # then open http://127.0.0.1:8001/\n  ")
+            } else {
+                String::new()
+            };
+            format!("kubectl {flags} get namespaces\n  {web_ui}")
+        });
     let kubectl = kubectl.unwrap_or_default();
     let is_secure = config.listen_client_urls[0].is_secure();
     let certificates = config.client_tls.as_ref().filter(|_| is_secure);

@@ -208,6 +208,13 @@ impl Connection {
         }
     }
 
+    /// Reads bytes of an upgraded connection.
+    pub(crate) fn read_raw(&mut self, length: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; length];
+        self.stream.read_exact(&mut bytes)?;
+        Ok(bytes)
+    }
+
     /// Half-closes the connection.
     pub(crate) fn shutdown_write(&self) -> io::Result<()> {
         self.stream.get_ref().shutdown(std::net::Shutdown::Write)

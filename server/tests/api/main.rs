@@ -3,7 +3,9 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod admission;
+mod aggregation;
 mod auth;
+mod backend;
 mod bodies;
 mod cluster;
 mod conversion;
@@ -32,6 +34,7 @@ mod protobuf_responses;
 mod reads;
 mod resource_exhaustion;
 mod round_trip;
+mod streams;
 mod subresource_isolation;
 mod subresources;
 mod tls_proxy;

@@ -147,27 +147,6 @@ fn a_strict_patch_with_unknown_or_duplicate_fields_is_rejected() {
 }
 
 #[test]
-fn an_object_without_effect_is_accepted_with_a_warning() {
-    let api = Api::shared();
-    let spec = json!({ "type": "Limited", "limited": { "limitResponse": { "type": "Reject" } } });
-    let level = json!({ "metadata": { "name": "readers" }, "spec": spec });
-    let path = "/apis/flowcontrol.apiserver.k8s.io/v1/prioritylevelconfigurations";
-    let response = api.send(&post(path, &level));
-    response.ok(201);
-    assert_eq!(
-        response.warnings(),
-        [
-            r#"299 - "PriorityLevelConfiguration has no effect yet: each user gets the same share of the server""#
-        ]
-    );
-    assert!(
-        api.send(&get(format!("{path}/readers")))
-            .warnings()
-            .is_empty()
-    );
-}
-
-#[test]
 fn unknown_and_duplicate_fields_cause_warnings_unless_they_are_ignored() {
     let api = Api::shared();
     let path = api.namespace("warnings");

@@ -7,6 +7,9 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use http_body::{Frame, SizeHint};
+use hyper_util::rt::TokioIo;
+
+use crate::BoxFuture;
 
 /// The trailer that carries the status code of a gRPC call.
 pub static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -17,6 +20,12 @@ pub type InfallibleBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = Infa
 
 /// A boxed body that has no trailers to report a failure in, and aborts instead.
 pub type AbortableBody = Pin<Box<dyn http_body::Body<Data = Bytes, Error = BodyAborted> + Send>>;
+
+/// An HTTP/1.1 connection that has switched to another protocol.
+pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
+
+/// Serves an upgraded connection.
+pub type UpgradeHandler = Box<dyn FnOnce(Upgraded) -> BoxFuture<()> + Send>;
 
 /// The response ended prematurely. Its stream is reset, so that the client cannot mistake it for a complete one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -46,6 +55,8 @@ pub enum Body {
     Other(InfallibleBody),
     /// Any other body that may abort.
     Abortable(AbortableBody),
+    /// No body. The response has status 101, and the handler takes over the connection.
+    Upgrade(UpgradeHandler),
 }
 
 impl http_body::Body for Body {
@@ -58,7 +69,7 @@ impl http_body::Body for Body {
     ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
         let body = self.get_mut();
         let frame = match body {
-            Self::Empty => None,
+            Self::Empty | Self::Upgrade(_) => None,
             Self::Message(message) => {
                 let message = std::mem::take(message);
                 *body = Self::Trailers;
@@ -86,7 +97,7 @@ impl http_body::Body for Body {
 
     fn is_end_stream(&self) -> bool {
         match self {
-            Self::Empty => true,
+            Self::Empty | Self::Upgrade(_) => true,
             Self::Other(other) => other.is_end_stream(),
             Self::Abortable(abortable) => abortable.is_end_stream(),
             Self::Message(_) | Self::Trailers | Self::Chunked(_) => false,
@@ -98,9 +109,11 @@ impl http_body::Body for Body {
         match self {
             Self::Other(other) => other.size_hint(),
             Self::Abortable(abortable) => abortable.size_hint(),
-            Self::Empty | Self::Message(_) | Self::Trailers | Self::Chunked(_) => {
-                SizeHint::default()
-            }
+            Self::Empty
+            | Self::Upgrade(_)
+            | Self::Message(_)
+            | Self::Trailers
+            | Self::Chunked(_) => SizeHint::default(),
         }
     }
 }

@@ -144,6 +144,19 @@ impl Admission {
         chain.begin_attempt(true)?;
         chain.admit_body(kind, body).await
     }
+
+    /// Runs the policies and webhooks for the options of a connection, such as `PodExecOptions`. The member must have
+    /// caught up with the leader.
+    pub(crate) async fn admit_connection(
+        &self,
+        request: &Request,
+        kind: &ApiResource,
+        options: Value,
+    ) -> Result<Value, Status> {
+        let mut chain = self.chain(request, false, true);
+        chain.begin_attempt(true)?;
+        chain.run_for_body(Operation::Connect, kind, options).await
+    }
 }
 
 /// Describes a request for the object itself, or for a subresource with the same kind.
@@ -224,7 +237,7 @@ impl<'a> Chain<'a> {
         object: &Object,
     ) -> Result<(), Status> {
         for (plugin, validate) in &VALIDATORS {
-            if self.admission.is_enabled(*plugin) {
+            if attrs.operation != Operation::Connect && self.admission.is_enabled(*plugin) {
                 validate(self, attrs, &object.value)?;
             }
         }
@@ -250,9 +263,18 @@ impl<'a> Chain<'a> {
         kind: &ApiResource,
         body: Value,
     ) -> Result<Value, Status> {
+        self.run_for_body(Operation::Create, kind, body).await
+    }
+
+    async fn run_for_body(
+        &mut self,
+        operation: Operation,
+        kind: &ApiResource,
+        body: Value,
+    ) -> Result<Value, Status> {
         let attrs = Attributes {
             subresource_kind: Some(kind),
-            ..self.attributes(Operation::Create, None)
+            ..self.attributes(operation, None)
         };
         let mut body = Object::unmanaged(body);
         self.admit(&attrs, &mut body).await?;
@@ -358,7 +380,7 @@ impl<'a> Chain<'a> {
 
     fn run_mutators(&mut self, attrs: &Attributes<'_>, object: &mut Value) -> Result<(), Status> {
         for (plugin, admit) in &MUTATORS {
-            if self.admission.is_enabled(*plugin) {
+            if attrs.operation != Operation::Connect && self.admission.is_enabled(*plugin) {
                 admit(self, attrs, object)?;
             }
         }

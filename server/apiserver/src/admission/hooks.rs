@@ -212,6 +212,9 @@ impl Chain<'_> {
 
     /// Returns the `CreateOptions`, `UpdateOptions` or `DeleteOptions` of the request.
     fn options(&self, attrs: &Attributes<'_>) -> Value {
+        if attrs.operation == Operation::Connect {
+            return Value::Null;
+        }
         let mut options = self.delete_options.clone().unwrap_or_else(|| {
             let fields = ["fieldManager", "fieldValidation"]
                 .map(|name| (name, self.request.query.get(name)));

@@ -255,8 +255,8 @@ impl AuditContext {
     }
 
     /// Logs the `ResponseStarted` stage of a long-running request.
-    pub(crate) fn record_started(&mut self) {
-        self.record_status(200);
+    pub(crate) fn record_started(&mut self, code: u16) {
+        self.record_status(code);
         if let Some(pending) = &mut self.0 {
             pending.write(Stage::ResponseStarted);
         }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use super::endpoint_reconciler::create_or_update;
 use super::graph::PartialObject;
-use super::rbac_bootstrap;
+use super::{autoregister, flowcontrol, garbagecollector, rbac_bootstrap};
 use crate::registry::Registry;
 use crate::storage::keys::SIGNING_KEY;
 use crate::storage::{Txn, codec};
@@ -23,7 +23,11 @@ const MANIFESTS: &str = include_str!("bootstrap.yaml");
 pub(super) async fn run(registry: &Registry) -> Result<(), Status> {
     registry.storage.read_barrier().await?;
     ensure_signing_key(registry).await?;
-    rbac_bootstrap::run(registry).await?;
+    tokio::try_join!(
+        rbac_bootstrap::run(registry),
+        flowcontrol::sync(registry),
+        autoregister::sync(registry)
+    )?;
     let service_cidr = registry.options.service_cidr;
     let objects = MANIFESTS
         .replace("$FIRST", &service_cidr.first().to_string())
@@ -64,7 +68,14 @@ pub(super) async fn run(registry: &Registry) -> Result<(), Status> {
             Err(error) => return Err(error),
         }
     }
-    Ok(())
+    // kube-controller-manager sets the condition of the other ServiceCIDRs.
+    let ready = json!({ "type": "Ready", "status": "True", "reason": "", "message": "Kubernetes default Service CIDR is ready" });
+    let update =
+        |cidr: &mut Value| meta::set_condition(cidr, ready.clone(), registry.storage.now());
+    let cidrs = meta::builtin("networking.k8s.io", "v1", "servicecidrs");
+    garbagecollector::update_object(registry, cidrs, "", "kubernetes", &update)
+        .await
+        .map(drop)
 }
 
 /// Generates the key that signs service account tokens, unless a flag names one.

@@ -6,13 +6,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
+use holdfast_machinery::aggregation::is_remote;
 use holdfast_machinery::auth::UserInfo;
+use holdfast_machinery::json::json;
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
+use http::Method;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::graph::Metadata;
+use super::remote;
 use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
@@ -63,6 +67,20 @@ impl<'a> Deleter<'a> {
         object: &Metadata,
         options: DeleteOptions,
     ) -> Result<Deletion, Status> {
+        if is_remote(resource) {
+            let mut body = options.to_value();
+            (body["apiVersion"], body["kind"]) = (json!("v1"), json!("DeleteOptions"));
+            remote::call(
+                self.registry,
+                resource,
+                (&object.namespace, &object.name),
+                Method::DELETE,
+                &body,
+            )
+            .await?;
+            // The next poll shows the result.
+            return Ok(Deletion::Terminating(Vec::new()));
+        }
         let mut request =
             self.registry
                 .internal_request("delete", resource, &object.namespace, &object.name);

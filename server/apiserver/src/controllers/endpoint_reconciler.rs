@@ -1,9 +1,11 @@
 //! The endpoint reconciler: publishes the addresses of the members as the endpoints of the `default/kubernetes`
-//! Service.
+//! Service. A member with an advertise address keeps it in a key with a lease, so that it is withdrawn when the member
+//! fails. If no member has one, the addresses of their client URLs are used.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{Reason, Status};
@@ -13,10 +15,44 @@ use super::garbagecollector;
 use crate::meta;
 use crate::options::Host;
 use crate::registry::Registry;
+use crate::storage::{Txn, codec};
+
+/// As in kube-apiserver, each key below this prefix ends with an advertised address.
+const LEASE_PREFIX: &str = "/registry/masterleases/";
+const LEASE_TTL_SECONDS: i64 = 15;
+const RENEW_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Keeps advertising the address of this member, if it has one.
+pub(super) async fn advertise(registry: &Registry) {
+    let Some(address) = registry.options.advertise_address else {
+        return;
+    };
+    let renew = || async {
+        let (lease, mut txn) = (
+            registry.storage.grant(LEASE_TTL_SECONDS).await?,
+            Txn::default(),
+        );
+        txn.put(
+            &format!("{LEASE_PREFIX}{address}"),
+            codec::encode_opaque(""),
+            lease,
+        );
+        registry.storage.commit(txn, "").await
+    };
+    loop {
+        if let Err(error) = renew().await {
+            tracing::debug!(
+                error = error.message,
+                "cannot advertise the address of this member; will retry"
+            );
+        }
+        tokio::time::sleep(RENEW_INTERVAL).await;
+    }
+}
 
 /// Updates the Endpoints and the EndpointSlice if the addresses have changed.
 pub(super) async fn run(registry: &Registry, host: &dyn Host) -> Result<(), Status> {
-    let (address_type, addresses) = addresses(host);
+    let (address_type, addresses) = addresses(registry, host)?;
     let ports = json!([{ "name": "https", "port": registry.options.port, "protocol": "TCP" }]);
     let metadata = json!({
         "name": "kubernetes",
@@ -88,17 +124,28 @@ pub(super) async fn create_or_update(
 }
 
 /// Returns the address type and the addresses of all members, except loopback addresses.
-fn addresses(host: &dyn Host) -> (&'static str, BTreeSet<String>) {
-    let found: BTreeSet<IpAddr> = host
-        .member_urls()
-        .iter()
-        .filter_map(|url| address(url))
-        .collect();
+fn addresses(
+    registry: &Registry,
+    host: &dyn Host,
+) -> Result<(&'static str, BTreeSet<String>), Status> {
+    let leases = registry
+        .storage
+        .list_prefix(&registry.storage.snapshot(), LEASE_PREFIX)?;
+    let advertised = leases.iter().filter_map(|lease| {
+        str::from_utf8(&lease.key[LEASE_PREFIX.len()..])
+            .ok()?
+            .parse()
+            .ok()
+    });
+    let mut found: BTreeSet<IpAddr> = advertised.collect();
+    if found.is_empty() {
+        found.extend(host.member_urls().iter().filter_map(|url| address(url)));
+    }
     // An EndpointSlice has only one address type. The Service prefers IPv4.
     let is_v6 = !found.is_empty() && found.iter().all(IpAddr::is_ipv6);
     let found = found.iter().filter(|address| address.is_ipv6() == is_v6);
     let family = if is_v6 { "IPv6" } else { "IPv4" };
-    (family, found.map(IpAddr::to_string).collect())
+    Ok((family, found.map(IpAddr::to_string).collect()))
 }
 
 /// Returns the IP address in a URL, if other machines can reach it.

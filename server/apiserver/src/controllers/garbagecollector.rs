@@ -4,18 +4,20 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use holdfast_machinery::aggregation::is_remote;
 use holdfast_machinery::apiextensions::without_conversion;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
+use http::Method;
 
 use super::deleter::{Deleter, Deletion};
 use super::graph::{FOREGROUND, Graph, Metadata, ORPHAN, OwnerReference, PartialObject};
+use super::remote;
 use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
 use crate::registry::generic::mutation::Mutation;
-use crate::storage::codec::StoredObject;
 
 /// The user of its deletes.
 pub(super) const SERVICE_ACCOUNT: &str = "generic-garbage-collector";
@@ -28,7 +30,13 @@ pub(super) fn resource_for(
     kind: &str,
 ) -> Option<Arc<ApiResource>> {
     let (group, version) = PartialObject::group_version(api_version);
-    let scheme = &registry.resource_sets.current().scheme;
+    let resource_set = registry.resource_sets.current();
+    let mut remote = resource_set.remote_resources.iter();
+    if let Some(resource) = remote.find(|resource| resource.group == group && resource.kind == kind)
+    {
+        return Some(resource.clone());
+    }
+    let scheme = &resource_set.scheme;
     let other = || {
         let mut all = scheme.all().iter();
         all.find(|item| item.group == group && item.kind == kind && item.custom.is_some())
@@ -53,19 +61,39 @@ enum ReferenceState {
     Unresolvable,
 }
 
-/// Returns the current metadata and revision of an object from the store. The graph may be stale.
-fn latest(registry: &Registry, key: &str) -> Result<Option<(PartialObject, i64)>, Status> {
-    let Some(stored) = registry.storage.get(key)? else {
+/// Returns the current metadata and resourceVersion of an object. The graph may be stale.
+async fn latest(
+    registry: &Registry,
+    resource: &ApiResource,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<(PartialObject, String)>, Status> {
+    if is_remote(resource) {
+        let object = remote::call(
+            registry,
+            resource,
+            (namespace, name),
+            Method::GET,
+            &Value::Null,
+        )
+        .await?;
+        let with_version = |object| {
+            Ok((
+                remote::to_partial(resource, &object)?,
+                meta::field(&object, "resourceVersion").to_owned(),
+            ))
+        };
+        return object.map(with_version).transpose();
+    }
+    let Some(stored) = registry.storage.get(&resource.key(namespace, name))? else {
         return Ok(None);
     };
-    let unreadable = || {
-        Status::new(
-            Reason::InternalError,
-            format!("the metadata of {key} cannot be read"),
-        )
+    let partial = match PartialObject::decode(&stored.encoded) {
+        Some(partial) => partial,
+        // kube-apiserver stored it as protobuf.
+        None => remote::to_partial(resource, &stored.value(resource)?)?,
     };
-    let partial = PartialObject::decode(&stored.encoded).ok_or_else(unreadable)?;
-    Ok(Some((partial, stored.revision)))
+    Ok(Some((partial, stored.revision.to_string())))
 }
 
 /// Returns the resource and the key of the object that an owner reference names.
@@ -88,53 +116,47 @@ fn resolve(
 }
 
 /// Classifies the owner references of an object, in order. Each owner is read once, however often it is referenced.
-fn classify(registry: &Registry, dependent: &Metadata) -> Result<Vec<ReferenceState>, Status> {
-    let mut owners: HashMap<String, Option<(String, ReferenceState)>> = HashMap::new();
-    let classify_one = |reference: &OwnerReference| {
+async fn classify(
+    registry: &Registry,
+    dependent: &Metadata,
+) -> Result<Vec<ReferenceState>, Status> {
+    let (mut owners, mut states) = (HashMap::new(), Vec::new());
+    for reference in &dependent.owner_references {
         let Some((resource, key)) = resolve(registry, dependent, reference) else {
-            return Ok(ReferenceState::Unresolvable);
+            states.push(ReferenceState::Unresolvable);
+            continue;
         };
         let owner = match owners.entry(key) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let owner = registry.storage.get(entry.key())?;
+                let namespace = if resource.namespaced {
+                    &*dependent.namespace
+                } else {
+                    ""
+                };
+                let owner = latest(registry, &resource, namespace, &reference.name).await?;
                 entry.insert(
-                    owner
-                        .map(|owner| owner_state(&owner, &resource))
-                        .transpose()?,
+                    owner.map(|(owner, _)| (owner_state(&owner.metadata), owner.metadata.uid)),
                 )
             }
         };
-        Ok(match owner {
-            Some((uid, state)) if *uid == reference.uid => *state,
+        states.push(match owner {
+            Some((state, uid)) if *uid == reference.uid => *state,
             _ => ReferenceState::Dangling,
-        })
-    };
-    dependent
-        .owner_references
-        .iter()
-        .map(classify_one)
-        .collect()
+        });
+    }
+    Ok(states)
 }
 
-/// Returns the UID of an owner, and the state of references to it.
-fn owner_state(
-    owner: &StoredObject,
-    resource: &ApiResource,
-) -> Result<(String, ReferenceState), Status> {
-    if let Some(PartialObject { metadata, .. }) = PartialObject::decode(&owner.encoded) {
-        let state = if metadata.deletion_timestamp.is_some() && metadata.has_finalizer(ORPHAN) {
-            ReferenceState::Orphaning
-        } else if metadata.is_deleting_dependents() {
-            ReferenceState::Waiting
-        } else {
-            ReferenceState::Solid
-        };
-        return Ok((metadata.uid, state));
+/// Returns the state of the references to an owner.
+fn owner_state(owner: &Metadata) -> ReferenceState {
+    if owner.deletion_timestamp.is_some() && owner.has_finalizer(ORPHAN) {
+        ReferenceState::Orphaning
+    } else if owner.is_deleting_dependents() {
+        ReferenceState::Waiting
+    } else {
+        ReferenceState::Solid
     }
-    // kube-apiserver stored it as protobuf.
-    let owner = owner.value(resource)?;
-    Ok((meta::field(&owner, "uid").to_owned(), ReferenceState::Solid))
 }
 
 /// Deletes an object if none of its owners keeps it. Otherwise, removes the references to owners that are gone or being
@@ -145,14 +167,24 @@ pub(super) async fn attempt_to_delete(
     graph: &Graph,
     key: &str,
 ) -> Result<bool, Status> {
-    let Some((partial, revision)) = latest(registry, key)? else {
+    let Some(known) = graph.get(key) else {
         return Ok(true);
     };
-    let Some(resource) = resource_for(registry, &partial.api_version, &partial.kind) else {
+    let Some(resource) = resource_for(registry, &known.api_version, &known.kind) else {
+        return Ok(true);
+    };
+    let Some((partial, version)) = latest(
+        registry,
+        &resource,
+        &known.metadata.namespace,
+        &known.metadata.name,
+    )
+    .await?
+    else {
         return Ok(true);
     };
     let metadata = &partial.metadata;
-    let references = classify(registry, metadata)?;
+    let references = classify(registry, metadata).await?;
     let keeps_alive = |reference: &ReferenceState| {
         matches!(
             reference,
@@ -202,7 +234,7 @@ pub(super) async fn attempt_to_delete(
         policy: Some(policy.to_owned()),
         uid: Some(metadata.uid.clone()),
         // The object may get a new owner in the meantime.
-        resource_version: Some(revision.to_string()),
+        resource_version: Some(version),
         ..DeleteOptions::default()
     };
     let deletion = deleter.delete(SERVICE_ACCOUNT, &resource, metadata, delete_options);
@@ -258,14 +290,30 @@ pub(super) async fn update_object(
     name: &str,
     mutation: &(dyn Fn(&mut Value) + Sync),
 ) -> Result<bool, Status> {
-    match registry
-        .write(
-            &registry.internal_request("update", resource, namespace, name),
-            Mutation::Internal(mutation),
+    let update = async {
+        if !is_remote(resource) {
+            let request = registry.internal_request("update", resource, namespace, name);
+            return registry
+                .write(&request, Mutation::Internal(mutation))
+                .await
+                .map(drop);
+        }
+        if let Some(mut object) = remote::call(
+            registry,
+            resource,
+            (namespace, name),
+            Method::GET,
+            &Value::Null,
         )
-        .await
-    {
-        Ok(_) => Ok(true),
+        .await?
+        {
+            mutation(&mut object);
+            remote::call(registry, resource, (namespace, name), Method::PUT, &object).await?;
+        }
+        Ok(())
+    };
+    match Box::pin(update).await {
+        Ok(()) => Ok(true),
         Err(error) if error.reason == Reason::NotFound => Ok(true),
         Err(error) if error.reason == Reason::Conflict => Ok(false),
         Err(error) => Err(error),
@@ -306,6 +354,17 @@ pub(super) async fn finalize_owner(
     if graph.dependents_of(&metadata.uid).any(is_blocking) {
         // Each dependent has its own task, and its update triggers this one again.
         return Ok(true);
+    }
+    // The graph may not have a remote dependent yet.
+    let is_dependent = |other: &Metadata| {
+        let blocks = |owner: &OwnerReference| {
+            owner.uid == metadata.uid
+                && (finalizer == ORPHAN || owner.block_owner_deletion == Some(true))
+        };
+        other.uid != metadata.uid && other.owner_references.iter().any(blocks)
+    };
+    if remote::any(registry, &metadata.namespace, is_dependent).await? {
+        return Ok(false);
     }
     remove_finalizer(registry, &resource, metadata, finalizer).await
 }

@@ -293,6 +293,16 @@ impl Graph {
         self.objects.insert(key.to_owned(), partial);
     }
 
+    /// Enqueues every object that has owners.
+    pub(super) fn enqueue_dependents(&self, tasks: &mut BTreeSet<Task>) {
+        tasks.extend(
+            self.dependents
+                .entries
+                .iter()
+                .map(|(_, key)| Task::Dependent(key.to_string())),
+        );
+    }
+
     fn enqueue_quotas(&self, namespace: &str, tasks: &mut BTreeSet<Task>) {
         let quotas = self.quotas.get(namespace).into_iter().flatten();
         tasks.extend(quotas.map(|key| Task::Quota(key.clone())));

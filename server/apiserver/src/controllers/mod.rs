@@ -1,18 +1,22 @@
 //! The built-in controllers: bootstrap objects, namespaces, garbage collection, volume protection, quota usage,
 //! ClusterRole aggregation and CRDs. Only the leader runs them. A new leader starts from the stored state.
 //!
-//! kube-controller-manager has most of these controllers too. While it holds its lease, only bootstrap, the endpoint
-//! reconciler and the CRD controller run here.
+//! kube-controller-manager has most of these controllers too. While it holds its lease, only those run here that are part
+//! of kube-apiserver: bootstrap, endpoints, CRDs, APIServices and flow control.
 
+mod autoregister;
+mod availability;
 pub(crate) mod bootstrap;
 pub(crate) mod clusterroleaggregation;
 pub(crate) mod crd;
 mod deleter;
 pub(crate) mod endpoint_reconciler;
+mod flowcontrol;
 pub(crate) mod garbagecollector;
 pub(crate) mod graph;
 pub(crate) mod namespace;
 pub(crate) mod rbac_bootstrap;
+mod remote;
 pub(crate) mod resourcequota;
 pub(crate) mod volumeprotection;
 pub(crate) mod workqueue;
@@ -40,8 +44,20 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The interval at which failed and deferred tasks run.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs the controllers whenever this member is the leader. Never returns.
+/// Runs what every member runs, and the controllers whenever this member is the leader. Never returns.
 pub(crate) async fn run(registry: &Registry, host: &dyn Host, bootstrap_state: &BootstrapState) {
+    tokio::join!(
+        run_whenever_leader(registry, host, bootstrap_state),
+        availability::run(registry),
+        endpoint_reconciler::advertise(registry)
+    );
+}
+
+async fn run_whenever_leader(
+    registry: &Registry,
+    host: &dyn Host,
+    bootstrap_state: &BootstrapState,
+) {
     loop {
         if registry.storage.is_leader()
             && let Err(error) = run_as_leader(registry, host, bootstrap_state).await
@@ -68,7 +84,40 @@ async fn run_as_leader(
     tokio::select! {
         result = run_tasks(registry, host, &deleter) => result,
         () = deleter.run(queue) => Ok(()),
+        () = sync_registrations(registry) => Ok(()),
     }
+}
+
+/// Keeps the local APIServices and the flow control objects up to date. Never returns.
+async fn sync_registrations(registry: &Registry) {
+    let (mut resource_sets, mut services) = (
+        registry.resource_sets.subscribe(),
+        registry.aggregator.subscribe(),
+    );
+    let mut is_due = true;
+    loop {
+        tokio::time::sleep(RESYNC_INTERVAL).await;
+        if is_due
+            || resource_sets.has_changed().unwrap_or(false)
+            || services.has_changed().unwrap_or(false)
+        {
+            resource_sets.mark_unchanged();
+            services.mark_unchanged();
+            is_due = log_failure("APIServices", autoregister::sync(registry).await);
+        }
+        log_failure("FlowSchemas", flowcontrol::sync(registry).await);
+    }
+}
+
+/// Returns whether a reconciliation has failed. It is retried at the next resync, and blocks nothing else.
+fn log_failure(objects: &str, result: Result<(), Status>) -> bool {
+    let log = |error: &Status| {
+        tracing::warn!(
+            error = error.message,
+            "cannot update the {objects}; will retry"
+        )
+    };
+    result.inspect_err(log).is_err()
 }
 
 /// Builds the graph, and runs the tasks that its changes trigger.
@@ -101,7 +150,7 @@ async fn run_tasks(
     drop(snapshot);
     let (mut queue, mut deferred) = (WorkQueue::default(), BTreeSet::new());
     let mut next_resync = Instant::now() + RESYNC_INTERVAL;
-    let mut is_resync = true;
+    let (mut is_resync, mut poller) = (true, remote::Poller::default());
     loop {
         if !storage.is_leader() {
             return Ok(());
@@ -145,6 +194,9 @@ async fn run_tasks(
                 next_resync = Instant::now() + RESYNC_INTERVAL;
                 tasks.append(&mut deferred);
                 is_resync = true;
+                if !defers_to_controller_manager {
+                    poller.poll_if_due(registry, &mut graph, &mut tasks).await;
+                }
                 // Members may have been added, removed or updated.
                 reconcile_endpoints(registry, host).await;
             }
@@ -173,14 +225,11 @@ fn has_controller_manager(registry: &Registry) -> Result<bool, Status> {
         && registry.storage.now() < renewed + spec["leaseDurationSeconds"].as_i64().unwrap_or(0))
 }
 
-/// Reconciles the endpoints of `default/kubernetes`. A failure is retried at the next resync, and blocks nothing else.
 async fn reconcile_endpoints(registry: &Registry, host: &dyn Host) {
-    if let Err(error) = endpoint_reconciler::run(registry, host).await {
-        tracing::warn!(
-            error = error.message,
-            "cannot update the endpoints of default/kubernetes; will retry"
-        );
-    }
+    log_failure(
+        "endpoints of default/kubernetes",
+        endpoint_reconciler::run(registry, host).await,
+    );
 }
 
 fn apply_response(

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_machinery::aggregation::is_remote;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use super::deleter::{Deleter, Deletion};
-use super::garbagecollector;
 use super::graph::{Graph, PartialObject};
+use super::{garbagecollector, remote};
 use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
@@ -193,8 +194,8 @@ async fn delete_content(
 ) -> Result<bool, Status> {
     let name = &partial.metadata.name;
     let now = registry.storage.now();
-    // The resource set must include recently created CRDs.
-    registry.resource_sets.latest(&registry.storage).await?;
+    // The resource set must include recently created CRDs and APIServices.
+    registry.latest_resource_set().await?;
     let (mut is_empty, mut is_done) = (true, true);
     let mut remaining = RemainingContent::default();
     for (_, item) in graph.in_namespace(name) {
@@ -214,10 +215,11 @@ async fn delete_content(
             continue;
         }
         // An earlier pass deleted it, but the graph has not received the event yet.
-        if registry
-            .storage
-            .get(&resource.key(name, &item.metadata.name))?
-            .is_none()
+        if !is_remote(resource)
+            && registry
+                .storage
+                .get(&resource.key(name, &item.metadata.name))?
+                .is_none()
         {
             continue;
         }
@@ -250,6 +252,24 @@ async fn delete_content(
             }
             None => Ok(is_done),
         };
+    }
+    let has_remote_content = async {
+        remote::check_discovered(registry)?;
+        remote::any(registry, name, |_| true).await
+    };
+    match has_remote_content.await {
+        Ok(false) => {}
+        // The next poll adds it to the graph.
+        Ok(true) => return Ok(false),
+        Err(error) => {
+            let condition = json!({
+                "type": "NamespaceDeletionDiscoveryFailure", "status": "True", "reason": "DiscoveryFailed",
+                "message": error.message, "lastTransitionTime": meta::timestamp(now),
+            });
+            return update_conditions(registry, name, &[condition])
+                .await
+                .map(|_| false);
+        }
     }
     let namespaces = meta::builtin("", "v1", "namespaces");
     garbagecollector::update_object(registry, namespaces, "", name, &|object| {

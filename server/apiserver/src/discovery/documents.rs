@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use holdfast_machinery::aggregation::RemoteApi;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::scheme::api_resource::Scheme;
 use holdfast_machinery::{discovery, openapi};
@@ -31,6 +32,7 @@ const FAR_FUTURE: &str = "Fri, 31 Dec 2100 00:00:00 GMT";
 /// The documents of a resource set. Each is built on first use.
 pub(crate) struct Documents {
     scheme: Arc<Scheme>,
+    remote: Arc<[Arc<RemoteApi>]>,
     /// The OpenAPI v3 documents of the built-in group versions. All resource sets share them.
     builtin: Arc<OnceLock<HashMap<String, Document>>>,
     core: OnceLock<Document>,
@@ -142,20 +144,22 @@ pub(crate) fn version(holdfast_version: &str) -> Response<Body> {
 
 impl Documents {
     pub(crate) fn new(scheme: Arc<Scheme>) -> Self {
-        Self::with_builtin(scheme, Arc::default())
+        Self::with_builtin(scheme, Arc::default(), Arc::default())
     }
 
     /// Returns the documents of another set of resources, which share the built-in ones.
-    pub(crate) fn with(&self, scheme: Arc<Scheme>) -> Self {
-        Self::with_builtin(scheme, self.builtin.clone())
+    pub(crate) fn with(&self, scheme: Arc<Scheme>, remote: Arc<[Arc<RemoteApi>]>) -> Self {
+        Self::with_builtin(scheme, remote, self.builtin.clone())
     }
 
     fn with_builtin(
         scheme: Arc<Scheme>,
+        remote: Arc<[Arc<RemoteApi>]>,
         builtin: Arc<OnceLock<HashMap<String, Document>>>,
     ) -> Self {
         Self {
             scheme,
+            remote,
             builtin,
             core: OnceLock::new(),
             groups: OnceLock::new(),
@@ -203,6 +207,7 @@ impl Documents {
                 }
             }
         }
+        paths.extend(self.remote.iter().map(|api| format!("/{}", api.path())));
         paths.extend(
             [
                 "/healthz",
@@ -232,17 +237,41 @@ impl Documents {
     /// `/apis`.
     fn groups(&self, headers: &HeaderMap) -> Response<Body> {
         if !negotiation::prefers_aggregated_discovery(headers) {
-            return json_document(&discovery::groups(&self.scheme));
+            return json_document(&self.group_list());
         }
-        let build = || Document::from_bytes(discovery::aggregated(&self.scheme, false).into());
+        let build = || {
+            let local = discovery::aggregated(&self.scheme, false);
+            if self.remote.is_empty() {
+                return Document::from_bytes(local.into());
+            }
+            let mut list = serde_json::from_str(&local).unwrap_or_default();
+            self.remote
+                .iter()
+                .for_each(|api| api.add_to_aggregated(&mut list));
+            Document::from_value(&list)
+        };
         self.groups
             .get_or_init(build)
             .respond(headers, AGGREGATED_DISCOVERY)
     }
 
+    fn group_list(&self) -> Value {
+        let mut list = discovery::groups(&self.scheme);
+        self.remote
+            .iter()
+            .for_each(|api| api.add_to_groups(&mut list));
+        list
+    }
+
     /// `/apis/<group>`.
-    fn group(&self, group: &str) -> Option<Response<Body>> {
-        discovery::group(&self.scheme, group).map(|group| json_document(&group))
+    fn group(&self, name: &str) -> Option<Response<Body>> {
+        let mut group = self.group_list()["groups"]
+            .items()
+            .iter()
+            .find(|group| group["name"] == name)?
+            .clone();
+        (group["kind"], group["apiVersion"]) = (json!("APIGroup"), json!("v1"));
+        Some(json_document(&group))
     }
 
     /// `/api/v1`, `/apis/<group>/<version>`.
@@ -254,16 +283,24 @@ impl Documents {
     /// `/openapi/v2`. The protobuf form is cached, because clients revalidate it.
     fn openapi_2(&self, headers: &HeaderMap) -> Option<Response<Body>> {
         if negotiation::prefers_protobuf_openapi(headers) {
-            let document = self.openapi_2.get_or_init(|| {
-                Document::from_bytes(openapi::v2_protobuf(self.v2_scheme()).into())
-            });
+            let document = self
+                .openapi_2
+                .get_or_init(|| Document::from_bytes(openapi::v2_protobuf(&self.v2_json()).into()));
             return Some(document.respond(headers, PROTOBUF_OPENAPI));
         }
         if !negotiation::accepts_json(headers) {
             return None;
         }
-        let document = Document::from_value(&openapi::v2_json(self.v2_scheme()));
+        let document = Document::from_value(&self.v2_json());
         Some(document.respond(headers, "application/json"))
+    }
+
+    fn v2_json(&self) -> Value {
+        let mut document = openapi::v2_json(self.v2_scheme());
+        self.remote
+            .iter()
+            .for_each(|api| api.add_to_openapi_v2(&mut document));
+        document
     }
 
     /// Returns the resources of the OpenAPI v2 document. With very many custom resources, that single document would
@@ -310,6 +347,12 @@ impl Documents {
                 .collect();
             let custom = custom.into_iter();
             hashes.extend(custom.map(|(name, text)| (name, discovery::hash(text.as_bytes()))));
+            // Requests for these documents are forwarded.
+            hashes.extend(
+                self.remote
+                    .iter()
+                    .filter_map(|api| Some((api.path(), api.openapi_v3_hash.clone()?))),
+            );
             let mut entries: Vec<(String, String)> = hashes.clone().into_iter().collect();
             entries.sort();
             OpenApi {

@@ -9,6 +9,7 @@ pub(crate) mod documents;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use holdfast_machinery::aggregation::RemoteApi;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
@@ -32,6 +33,38 @@ pub struct ResourceSet {
     pub keys: ResourceIndex,
     /// All CRDs, without their versions.
     pub(crate) crds: Vec<Arc<Value>>,
+    /// The APIs of extension API servers, in the order of discovery.
+    pub(crate) remote: Arc<[Arc<RemoteApi>]>,
+    /// Those of their resources that can be garbage collected, each in its preferred version.
+    pub(crate) remote_resources: Vec<Arc<ApiResource>>,
+}
+
+impl ResourceSet {
+    /// Returns another resource set, which shares the built-in documents.
+    fn with(
+        &self,
+        scheme: Arc<Scheme>,
+        crds: Vec<Arc<Value>>,
+        remote: Arc<[Arc<RemoteApi>]>,
+    ) -> Arc<Self> {
+        let mut remote_resources: Vec<Arc<ApiResource>> = Vec::new();
+        for resource in remote.iter().flat_map(|api| api.collectable_resources()) {
+            if remote_resources
+                .iter()
+                .all(|other| other.prefix != resource.prefix)
+            {
+                remote_resources.push(Arc::new(resource));
+            }
+        }
+        Arc::new(Self {
+            keys: ResourceIndex::new(&scheme),
+            documents: self.documents.with(scheme.clone(), remote.clone()),
+            scheme,
+            crds,
+            remote,
+            remote_resources,
+        })
+    }
 }
 
 /// Holds the current resource set.
@@ -50,6 +83,8 @@ impl ResourceSetCache {
                 documents: Documents::new(scheme.clone()),
                 scheme,
                 crds: Vec::new(),
+                remote: Arc::default(),
+                remote_resources: Vec::new(),
             }))
         };
         Self {
@@ -107,13 +142,22 @@ impl ResourceSetCache {
             .values()
             .flat_map(|item| item.resources.iter().cloned());
         let scheme = Arc::new(Scheme::builtin().with_custom_resources(custom_resources));
-        let new = ResourceSet {
-            keys: ResourceIndex::new(&scheme),
-            documents: self.current().documents.with(scheme.clone()),
-            scheme,
-            crds: index.0.values().map(|item| item.names.clone()).collect(),
-        };
-        self.current.send_replace(Arc::new(new));
+        let crds = index.0.values().map(|item| item.names.clone()).collect();
+        let current = self.current();
+        self.current
+            .send_replace(current.with(scheme, crds, current.remote.clone()));
+    }
+
+    /// Replaces the APIs of extension API servers. Must be called from the task that calls [`Self::run`].
+    pub(crate) fn set_remote(&self, remote: Vec<Arc<RemoteApi>>) {
+        let current = self.current();
+        if *current.remote != *remote {
+            self.current.send_replace(current.with(
+                current.scheme.clone(),
+                current.crds.clone(),
+                remote.into(),
+            ));
+        }
     }
 }
 

@@ -15,8 +15,9 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
 use tokio::runtime::Handle;
 
-use super::Handler;
 use super::filters::RequestContext;
+use super::{Handler, connect};
+use crate::aggregator::{self, Backend};
 use crate::authentication::preconditions::AuthContext;
 use crate::discovery::{ResourceSet, documents};
 use crate::error::{method_not_allowed, path_not_found};
@@ -31,10 +32,6 @@ use crate::{flowcontrol, meta, response};
 
 /// The maximum size of a request body.
 const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
-
-/// Subresources that need a connection to a kubelet. Discovery lists them because clients look for them. Without this
-/// list, a request for one of them would read, write or delete the whole object.
-const KUBELET_SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
 
 /// The timeout for reading a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -54,6 +51,15 @@ pub(crate) struct LazyBody {
     pub(super) bytes: Bytes,
 }
 
+impl LazyBody {
+    pub(super) async fn read(&mut self) -> Result<Bytes, Status> {
+        if let Some(body) = self.incoming.take() {
+            self.bytes = read_body(body).await?;
+        }
+        Ok(self.bytes.clone())
+    }
+}
+
 impl Handler {
     /// Handles an authorized request.
     pub(crate) async fn route(
@@ -63,6 +69,9 @@ impl Handler {
     ) -> Result<Response<Body>, Status> {
         let info = context.info.clone();
         let (query, headers) = (&info.query, &info.headers);
+        if let Some(backend) = self.find_backend(&info.path).await {
+            return Box::pin(self.forward_to_aggregated(context, auth, &backend)).await;
+        }
         let target = match &info.path {
             Path::Resource(target) => target,
             Path::Unknown => return Err(path_not_found()),
@@ -74,7 +83,11 @@ impl Handler {
             Path::Ui(name) => {
                 let _seat = self
                     .flow_control
-                    .seat(&auth.user, context.peer.address.ip(), RequestClass::Get, 0)
+                    .seat(
+                        self.classifier.flow(context, &auth.user),
+                        RequestClass::Get,
+                        0,
+                    )
                     .await?;
                 return self.serve_ui(name, query, &auth.user).await;
             }
@@ -83,7 +96,11 @@ impl Handler {
             Path::Metrics => {
                 let _seat = self
                     .flow_control
-                    .seat(&auth.user, context.peer.address.ip(), RequestClass::List, 0)
+                    .seat(
+                        self.classifier.flow(context, &auth.user),
+                        RequestClass::List,
+                        0,
+                    )
                     .await?;
                 let (content_type, text) = self.host.render_metrics();
                 return Ok(response::bytes_response(
@@ -96,9 +113,13 @@ impl Handler {
             document => {
                 let _seat = self
                     .flow_control
-                    .seat(&auth.user, context.peer.address.ip(), RequestClass::Get, 0)
+                    .seat(
+                        self.classifier.flow(context, &auth.user),
+                        RequestClass::Get,
+                        0,
+                    )
                     .await?;
-                let latest = self.resource_sets.latest(&self.storage).await;
+                let latest = self.registry.latest_resource_set().await;
                 // Without a leader, serve the local state.
                 let resource_set = latest.unwrap_or_else(|_| self.resource_sets.current());
                 let found = resource_set
@@ -113,6 +134,9 @@ impl Handler {
             Err(_) => find_resource(&*self.resource_sets.latest(&self.storage).await?, target)?,
         };
         context.is_served_resource = true;
+        if connect::SUBRESOURCES.contains(&target.subresource.as_str()) {
+            return Box::pin(self.connect(context, auth, resource, target)).await;
+        }
         // Execute exactly the verb that was authorized.
         let std::borrow::Cow::Borrowed(verb) = info.verb else {
             return Err(method_not_allowed());
@@ -144,8 +168,32 @@ impl Handler {
         self.handle_resource_request(request, context).await
     }
 
+    /// Returns the extension API server that serves a path.
+    async fn find_backend(&self, path: &Path) -> Option<Arc<Backend>> {
+        let (group, version) = path.group_version()?;
+        if aggregator::is_builtin(group) {
+            return None;
+        }
+        let aggregator = &self.registry.aggregator;
+        let is_local = match path {
+            Path::Resource(target) => self
+                .resource_sets
+                .current()
+                .scheme
+                .find_resource(group, version, &target.plural)
+                .is_some(),
+            _ => false,
+        };
+        if !is_local && aggregator.backend(group, version).is_none() {
+            // Its APIService may be new. If this fails, so does the lookup of a CRD.
+            Box::pin(self.registry.latest_resource_set()).await.ok()?;
+        }
+        aggregator.backend(group, version)
+    }
+
     /// Waits for a flow control seat for a resource request.
     async fn seat<'a>(
+        &self,
         flow_control: &'a FlowControl,
         request: &Request,
         context: &RequestContext<'_>,
@@ -162,8 +210,7 @@ impl Handler {
         };
         flow_control
             .seat(
-                &request.auth.user,
-                context.peer.address.ip(),
+                self.classifier.flow(context, &request.auth.user),
                 class,
                 request.body.len(),
             )
@@ -177,25 +224,19 @@ impl Handler {
         context: &mut RequestContext<'_>,
     ) -> Result<Response<Body>, Status> {
         check_verb_supported(&request)?;
-        if KUBELET_SUBRESOURCES.contains(&request.target.subresource.as_str()) {
-            return Err(self.kubelet_subresource_error(&request).await);
-        }
         options::validate(&request)?;
         if request.verb == "watch" {
             // An administrator may start thousands of watches concurrently, which is more than the queue holds.
             let seat = match request.auth.user.is_in_group(MASTERS_GROUP) {
                 true => None,
-                false => Some(Self::seat(&self.flow_control, &request, context).await?),
+                false => Some(self.seat(&self.flow_control, &request, context).await?),
             };
             let budget = seat.as_ref().map(Seat::response_budget).unwrap_or_default();
             return self.registry.watch(&request, budget).await;
         }
         // Read the body first, so that a slow client does not occupy a seat.
         if !context.info.is_read() {
-            if let Some(body) = context.body.incoming.take() {
-                context.body.bytes = read_body(body).await?;
-            }
-            request.body = context.body.bytes.clone();
+            request.body = context.body.read().await?;
         }
         // Requests that may wait for a webhook do not take the seats of other requests.
         let (webhook, bulkhead) = (
@@ -203,9 +244,9 @@ impl Handler {
             request.bulkhead.clone(),
         );
         let seat = match (&bulkhead, &webhook) {
-            (Some(bulkhead), None) => Self::seat(&bulkhead.flow_control, &request, context).await?,
+            (Some(bulkhead), None) => self.seat(&bulkhead.flow_control, &request, context).await?,
             (_, Some(webhook)) => flowcontrol::try_seat(&webhook.seats)?,
-            (None, None) => Self::seat(&self.flow_control, &request, context).await?,
+            (None, None) => self.seat(&self.flow_control, &request, context).await?,
         };
         context.audit_context.record_request(&request);
         let response = self.handle_with_current_crd(&mut request).await;
@@ -223,11 +264,6 @@ impl Handler {
         response
             .warnings
             .extend(request.resource.deprecated.clone());
-        if matches!(request.verb, "create" | "update" | "patch") {
-            response
-                .warnings
-                .extend(no_effect_warning(&request.resource));
-        }
         // The request keeps its seat while it waits, so a user who never reads responses is soon rejected.
         let permit = seat
             .response_budget()
@@ -315,35 +351,6 @@ impl Handler {
         })
     }
 
-    /// Returns the error for a request that only a kubelet could serve.
-    async fn kubelet_subresource_error(&self, request: &Request) -> Status {
-        if request.query.contains("dryRun") {
-            return Status::bad_request("dryRun is not supported");
-        }
-        let found = self
-            .storage
-            .read_barrier()
-            .await
-            .and_then(|()| self.storage.get(&request.key()));
-        let message = format!(
-            "{}/{} is not served yet: Holdfast does not connect to kubelets, so kubectl logs, exec, attach and port-forward \
-             do not work",
-            request.resource.plural, request.target.subresource
-        );
-        match found {
-            Ok(Some(_)) => Status::new(Reason::MethodNotAllowed, message),
-            Ok(None) if request.resource.plural == "services" => Status::new(
-                Reason::ServiceUnavailable,
-                format!(
-                    "no endpoints available for service {:?}",
-                    request.target.name
-                ),
-            ),
-            Ok(None) => Status::not_found(request.object_ref()),
-            Err(error) => error,
-        }
-    }
-
     /// Ends a long-running response when its user loses the permission. The audit context lives as long as the body.
     pub(crate) fn stream_while_authorized(
         self: &Arc<Self>,
@@ -351,7 +358,7 @@ impl Handler {
         auth: AuthContext,
         context: &mut RequestContext<'_>,
     ) -> Response<Body> {
-        context.audit_context.record_started();
+        context.audit_context.record_started(200);
         let state = (
             self.clone(),
             auth,
@@ -359,7 +366,6 @@ impl Handler {
             std::mem::take(&mut context.audit_context),
         );
         response.map(|body| {
-            let Body::Other(body) = body else { return body };
             let frames = stream::unfold((body, state), |(mut body, mut state)| async move {
                 let frame = body.frame().await?;
                 let (handler, auth, info, _) = &mut state;
@@ -368,7 +374,7 @@ impl Handler {
                     .await
                     .then_some((frame, (body, state)))
             });
-            Body::Other(Box::pin(StreamBody::new(frames)))
+            Body::Abortable(Box::pin(StreamBody::new(frames)))
         })
     }
 }
@@ -404,16 +410,6 @@ fn find_resource(resource_set: &ResourceSet, target: &Target) -> Result<Arc<ApiR
         return Err(path_not_found());
     }
     Ok(resource.clone())
-}
-
-/// Returns a warning for resources that are stored but have no effect yet.
-fn no_effect_warning(resource: &ApiResource) -> Option<String> {
-    let missing = match resource.group.as_str() {
-        "flowcontrol.apiserver.k8s.io" => "each user gets the same share of the server",
-        "apiregistration.k8s.io" => "no request is forwarded",
-        _ => return None,
-    };
-    Some(format!("{} has no effect yet: {missing}", resource.kind))
 }
 
 /// Checks that the resource supports the verb at this path.

@@ -1,6 +1,7 @@
 //! The HTTP layer. Every request passes through `filters` and then reaches `handlers`, which serve it or pass it on to
 //! the registry.
 
+mod connect;
 pub(crate) mod filters;
 pub(crate) mod handlers;
 pub(crate) mod health;
@@ -19,8 +20,10 @@ use crate::discovery::ResourceSetCache;
 use crate::flowcontrol::FlowControl;
 use crate::metrics::Metrics;
 use crate::options::{AuthOptions, Host};
+use crate::proxy;
 use crate::registry::Registry;
 use crate::storage::client::StorageClient;
+use filters::priority::Classifier;
 use ui::UiHandler;
 
 /// The HTTP handler chain.
@@ -32,7 +35,9 @@ pub(crate) struct Handler {
     pub(crate) registry: Registry,
     pub(crate) auth_options: Arc<AuthOptions>,
     pub(crate) audit: Option<Audit>,
+    pub(crate) classifier: Classifier,
     pub(crate) flow_control: FlowControl,
+    pub(crate) clients: proxy::Clients,
     /// The threads for requests with a large body.
     pub(crate) large_requests: Offload,
     pub(crate) bootstrap_state: BootstrapState,

@@ -1,8 +1,8 @@
 //! Flow control: a user who overloads the server is queued and then gets 429, while other users are unaffected.
 //!
-//! Each user has a *flow*: a few seats for each request class, and a short queue. Flows belong to *priority levels*,
-//! each with its own concurrency limit. Tenants therefore cannot starve kubelets and controllers, and no one can starve
-//! administrators.
+//! FlowSchemas assign each request to a *flow*, which is usually that of its user: a few seats for each request class, and
+//! a short queue. Flows belong to *priority levels*, each with its own concurrency limit. Tenants therefore cannot starve
+//! kubelets and controllers, and no one can starve administrators.
 
 pub(crate) mod decode_budget;
 
@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_machinery::auth::{
-    ANONYMOUS_USER, MASTERS_GROUP, UserInfo, split_service_account_username,
+    ANONYMOUS_USER, Attributes, MASTERS_GROUP, UserInfo, split_service_account_username,
 };
+use holdfast_machinery::flowcontrol::{FlowSchemas, PriorityLevel};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_net::offload::Offload;
 use parking_lot::Mutex;
@@ -23,9 +24,14 @@ use tokio::time::{sleep, timeout};
 
 use self::decode_budget::DecodeBudget;
 
-/// The concurrency limits of a priority level. Established watches do not count.
-const MAX_READS_IN_FLIGHT: usize = 400;
-const MAX_WRITES_IN_FLIGHT: usize = 200;
+/// The concurrent reads and writes that each share of a priority level allows. Established watches do not count.
+const SEATS_PER_SHARE: [usize; 2] = [20, 10];
+
+/// The shares of the exempt level, and of requests that no FlowSchema matches.
+const DEFAULT_SHARES: usize = 20;
+
+/// How many streams to kubelets, pods and extension API servers a flow may have open.
+const STREAMS_PER_FLOW: usize = 1024;
 
 /// How many requests with a large body run concurrently, each on a dedicated thread.
 pub(crate) const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
@@ -41,8 +47,10 @@ const MAX_UNREAD_KIB: usize = 64 * 1024;
 /// The size that is charged for a response that is encoded while the client reads it.
 pub(crate) const STREAMED_RESPONSE_CHARGE: usize = 4 << 20;
 
-/// The maximum number of executing and queued requests of a flow. Each 64 KiB of a body count as one more request.
-const MAX_QUEUE_LENGTH: usize = 256;
+/// The default number of executing and queued requests of a flow, and its bounds. Each 64 KiB of a body count as one more
+/// request, so the minimum fits the largest body.
+const DEFAULT_QUEUE_LENGTH: usize = 256;
+const QUEUE_LENGTHS: [usize; 2] = [64, 65_536];
 const WEIGHT_UNIT_BYTES: usize = 64 * 1024;
 
 /// How long a request may wait for a seat.
@@ -67,17 +75,62 @@ pub(crate) enum RequestClass {
     LargeWrite,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PriorityLevel {
-    /// `system:masters`, which has no flows, as in kube-apiserver.
-    Administrators,
-    /// Kubelets and Kubernetes' controllers.
-    System,
-    Users,
-    Anonymous,
+/// The flow that a request belongs to.
+pub(crate) struct FlowId {
+    name: String,
+    level: PriorityLevel,
+}
+
+impl FlowId {
+    /// Classifies a request. Returns `None` if it is exempt, which an administrator's always is.
+    pub(crate) fn classify(
+        schemas: &FlowSchemas,
+        user: &UserInfo,
+        attrs: &Attributes<'_>,
+        peer_ip: IpAddr,
+    ) -> Option<Self> {
+        if user.is_in_group(MASTERS_GROUP) {
+            return None;
+        }
+        let (schema, distinguisher, mut level) = match schemas.classify(user, attrs) {
+            Some(schema) => (&*schema.name, &*schema.distinguisher, schema.level.clone()?),
+            None => (
+                "",
+                "ByUser",
+                PriorityLevel {
+                    name: String::new(),
+                    shares: DEFAULT_SHARES,
+                    queue_length: Some(DEFAULT_QUEUE_LENGTH),
+                },
+            ),
+        };
+        let name = match (distinguisher, split_service_account_username(&user.name)) {
+            // Anyone can send these requests, so they do not compete with those of users.
+            _ if user.name == ANONYMOUS_USER => {
+                level.name += "/anonymous";
+                format!("{schema}//{peer_ip}")
+            }
+            // A tenant can create any number of service accounts, so those of a namespace share a flow.
+            ("ByUser", Some((namespace, account))) if namespace != "kube-system" => {
+                format!("{schema}/{}", &user.name[..user.name.len() - account.len()])
+            }
+            ("ByUser", _) => format!("{schema}/{}", user.name),
+            ("ByNamespace", _) => format!("{schema}/{}", attrs.namespace),
+            _ => schema.to_owned(),
+        };
+        Some(Self { name, level })
+    }
+}
+
+/// The seats of a priority level, for reads and for writes. A change of its configuration replaces it.
+struct Level {
+    configuration: PriorityLevel,
+    seats: [Arc<Semaphore>; 2],
 }
 
 struct Flow {
+    level: Arc<Level>,
+    streams: Arc<Semaphore>,
     queue: Arc<Semaphore>,
     seats: [Arc<Semaphore>; 4],
     response_budget: Arc<Semaphore>,
@@ -145,10 +198,10 @@ impl Seat<'_> {
 
 /// The state of all priority levels and flows.
 pub(crate) struct FlowControl {
-    /// The read and the write concurrency limit of each priority level.
-    levels: [[Semaphore; 2]; 4],
-    /// The queue that all administrators share.
-    administrators: Semaphore,
+    /// The seats of exempt requests, for reads and for writes, and the queue that they share.
+    exempt_seats: [Semaphore; 2],
+    exempt_queue: Semaphore,
+    levels: Mutex<HashMap<String, Arc<Level>>>,
     flows: Mutex<HashMap<String, Arc<Flow>>>,
 }
 
@@ -175,20 +228,17 @@ impl Default for Bulkhead {
 
 /// Allows a request to execute until it is dropped.
 pub(crate) struct Seat<'a> {
-    _level_permit: SemaphorePermit<'a>,
-    flow_permits: Option<(Arc<Flow>, OwnedSemaphorePermit, OwnedSemaphorePermit)>,
+    _permit: Option<SemaphorePermit<'a>>,
+    /// The flow, with the permits of its queue, its seats and its priority level.
+    flow_permits: Option<(Arc<Flow>, [OwnedSemaphorePermit; 3])>,
 }
 
 impl Default for FlowControl {
     fn default() -> Self {
         Self {
-            levels: std::array::from_fn(|_| {
-                [
-                    Semaphore::new(MAX_READS_IN_FLIGHT),
-                    Semaphore::new(MAX_WRITES_IN_FLIGHT),
-                ]
-            }),
-            administrators: Semaphore::new(8 * MAX_QUEUE_LENGTH),
+            exempt_seats: SEATS_PER_SHARE.map(|seats| Semaphore::new(seats * DEFAULT_SHARES)),
+            exempt_queue: Semaphore::new(8 * DEFAULT_QUEUE_LENGTH),
+            levels: Mutex::default(),
             flows: Mutex::default(),
         }
     }
@@ -198,59 +248,49 @@ impl FlowControl {
     /// Waits for a seat for a request with a body of `bytes` bytes.
     pub(crate) async fn seat(
         &self,
-        user: &UserInfo,
-        peer_ip: IpAddr,
+        id: Option<FlowId>,
         class: RequestClass,
         bytes: usize,
     ) -> Result<Seat<'_>, Status> {
-        let address;
-        let (level, name) = match split_service_account_username(&user.name) {
-            _ if user.is_in_group(MASTERS_GROUP) => (PriorityLevel::Administrators, ""),
-            Some(("kube-system", _)) => (PriorityLevel::System, &*user.name),
-            // A tenant can create any number of service accounts, so those of a namespace share a flow.
-            Some((_, account)) => (
-                PriorityLevel::Users,
-                &user.name[..user.name.len() - account.len()],
-            ),
-            None if user.name == ANONYMOUS_USER => {
-                address = format!("{ANONYMOUS_USER}:{peer_ip}");
-                (PriorityLevel::Anonymous, &*address)
-            }
-            None if user.node().is_some() || user.name.starts_with("system:kube-") => {
-                (PriorityLevel::System, &*user.name)
-            }
-            None => (PriorityLevel::Users, &*user.name),
-        };
-        let level_seats = &self.levels[level as usize][usize::from(matches!(
+        let access = usize::from(matches!(
             class,
             RequestClass::Write | RequestClass::LargeWrite
-        ))];
+        ));
         let weight = u32::try_from(1 + bytes / WEIGHT_UNIT_BYTES).unwrap_or(u32::MAX);
-        if level == PriorityLevel::Administrators {
-            return match try_seat(level_seats) {
+        let Some(id) = id else {
+            return match try_seat(&self.exempt_seats[access]) {
                 Ok(seat) => Ok(seat),
-                Err(_) => Box::pin(self.wait_as_administrator(level_seats, weight)).await,
+                Err(_) => Box::pin(self.wait_as_exempt(&self.exempt_seats[access], weight)).await,
             };
-        }
-        let flow = self.flow(name);
-        let Ok(queued) = flow.queue.clone().try_acquire_many_owned(weight) else {
-            sleep(REJECT_DELAY).await;
-            return Err(too_many_requests());
         };
-        let seats = &flow.seats[class as usize];
+        let flow = self.flow(id);
+        let (seats, level_seats) = (&flow.seats[class as usize], &flow.level.seats[access]);
+        let queued = flow.queue.clone().try_acquire_many_owned(weight).ok();
         // Most requests need not wait, and then need no timer.
         let immediate = seats
             .clone()
             .try_acquire_owned()
             .ok()
-            .zip(level_seats.try_acquire().ok());
+            .zip(level_seats.clone().try_acquire_owned().ok());
+        let PriorityLevel {
+            shares,
+            queue_length,
+            ..
+        } = flow.level.configuration;
+        let Some(queued) =
+            queued.filter(|_| immediate.is_some() || queue_length.is_some() && shares > 0)
+        else {
+            drop(immediate);
+            sleep(REJECT_DELAY).await;
+            return Err(too_many_requests());
+        };
         let acquire = async {
             Some((
                 seats.clone().acquire_owned().await.ok()?,
-                level_seats.acquire().await.ok()?,
+                level_seats.clone().acquire_owned().await.ok()?,
             ))
         };
-        let (seat, level_permit) = match immediate {
+        let (seat, level_seat) = match immediate {
             Some(both) => both,
             None => Box::pin(timeout(QUEUE_TIMEOUT, acquire))
                 .await
@@ -259,20 +299,29 @@ impl FlowControl {
                 .ok_or_else(too_many_requests)?,
         };
         Ok(Seat {
-            _level_permit: level_permit,
-            flow_permits: Some((flow.clone(), queued, seat)),
+            _permit: None,
+            flow_permits: Some((flow, [queued, seat, level_seat])),
         })
     }
 
-    /// Queues an administrator's request. kube-apiserver never rejects these, and controllers send hundreds of
+    /// Returns the permit for a stream to another server, which is not needed if the request is exempt.
+    pub(crate) fn stream_permit(
+        &self,
+        id: Option<FlowId>,
+    ) -> Result<Option<OwnedSemaphorePermit>, Status> {
+        let acquire = |id| self.flow(id).streams.clone().try_acquire_owned();
+        id.map(acquire).transpose().map_err(|_| too_many_requests())
+    }
+
+    /// Queues an exempt request. kube-apiserver never rejects these, and controllers send hundreds of
     /// concurrent writes.
-    async fn wait_as_administrator<'a>(
+    async fn wait_as_exempt<'a>(
         &self,
         level_seats: &'a Semaphore,
         weight: u32,
     ) -> Result<Seat<'a>, Status> {
         let _queued = self
-            .administrators
+            .exempt_queue
             .try_acquire_many(weight)
             .map_err(|_| too_many_requests())?;
         let level_permit = timeout(QUEUE_TIMEOUT, level_seats.acquire())
@@ -280,28 +329,62 @@ impl FlowControl {
             .ok()
             .and_then(Result::ok);
         Ok(Seat {
-            _level_permit: level_permit.ok_or_else(too_many_requests)?,
+            _permit: Some(level_permit.ok_or_else(too_many_requests)?),
             flow_permits: None,
         })
     }
 
-    fn flow(&self, name: &str) -> Arc<Flow> {
+    fn level(&self, configuration: PriorityLevel) -> Arc<Level> {
+        let mut levels = self.levels.lock();
+        if let Some(level) = levels
+            .get(&configuration.name)
+            .filter(|level| level.configuration == configuration)
+        {
+            return level.clone();
+        }
+        levels.retain(|_, level| Arc::strong_count(level) > 1);
+        let seats = |per_share: usize| {
+            Arc::new(Semaphore::new(
+                per_share
+                    .saturating_mul(configuration.shares)
+                    .min(Semaphore::MAX_PERMITS),
+            ))
+        };
+        let level = Arc::new(Level {
+            seats: SEATS_PER_SHARE.map(seats),
+            configuration,
+        });
+        levels.insert(level.configuration.name.clone(), level.clone());
+        level
+    }
+
+    fn flow(&self, FlowId { name, level }: FlowId) -> Arc<Flow> {
         let mut flows = self.flows.lock();
-        if let Some(flow) = flows.get(name) {
+        if let Some(flow) = flows
+            .get(&name)
+            .filter(|flow| flow.level.configuration == level)
+        {
             return flow.clone();
         }
         if flows.len() >= MAX_FLOWS && flows.len().is_multiple_of(MAX_FLOWS) {
             flows.retain(|_, flow| {
-                Arc::strong_count(flow) > 1 || Arc::strong_count(&flow.response_budget) > 1
+                Arc::strong_count(flow) > 1
+                    || Arc::strong_count(&flow.response_budget) > 1
+                    || Arc::strong_count(&flow.streams) > 1
             });
         }
+        let queue_length = level.queue_length.unwrap_or(DEFAULT_QUEUE_LENGTH);
         let flow = Arc::new(Flow {
-            queue: Arc::new(Semaphore::new(MAX_QUEUE_LENGTH)),
+            level: self.level(level),
+            streams: Arc::new(Semaphore::new(STREAMS_PER_FLOW)),
+            queue: Arc::new(Semaphore::new(
+                queue_length.clamp(QUEUE_LENGTHS[0], QUEUE_LENGTHS[1]),
+            )),
             seats: SEATS_PER_FLOW.map(|seats| Arc::new(Semaphore::new(seats))),
             response_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
             event_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
         });
-        flows.insert(name.to_owned(), flow.clone());
+        flows.insert(name, flow.clone());
         flow
     }
 }
@@ -310,7 +393,7 @@ impl FlowControl {
 pub(crate) fn try_seat(level_seats: &Semaphore) -> Result<Seat<'_>, Status> {
     let level_permit = level_seats.try_acquire().map_err(|_| too_many_requests())?;
     Ok(Seat {
-        _level_permit: level_permit,
+        _permit: Some(level_permit),
         flow_permits: None,
     })
 }
@@ -329,18 +412,25 @@ mod tests {
 
     use super::*;
 
+    fn flow_of(user: &UserInfo) -> Option<FlowId> {
+        FlowId::classify(
+            &FlowSchemas::default(),
+            user,
+            &Attributes::default(),
+            [127, 0, 0, 1].into(),
+        )
+    }
+
     #[tokio::test]
     async fn service_accounts_of_a_namespace_share_a_queue_and_do_not_block_others() {
         let (flow_control, other) = (
             FlowControl::default(),
             UserInfo::for_service_account("b", "u"),
         );
-        let users: Vec<_> = (0..=MAX_QUEUE_LENGTH)
+        let users: Vec<_> = (0..=DEFAULT_QUEUE_LENGTH)
             .map(|number| UserInfo::for_service_account("a", &format!("u{number}")))
             .collect();
-        let list = |user| {
-            Box::pin(flow_control.seat(user, IpAddr::from([127, 0, 0, 1]), RequestClass::List, 0))
-        };
+        let list = |user| Box::pin(flow_control.seat(flow_of(user), RequestClass::List, 0));
         let mut requested: Vec<_> = users[1..].iter().map(list).collect();
         // Without `unconstrained`, tokio's cooperative budget would make the polls return `Pending`.
         let mut poll = |item: &mut _| tokio::task::unconstrained(item).now_or_never();
@@ -358,18 +448,11 @@ mod tests {
     #[tokio::test]
     async fn administrator_waits_for_a_seat_unless_the_queue_is_full() {
         let (flow_control, user) = (FlowControl::default(), UserInfo::new("a", &[MASTERS_GROUP]));
-        let write = |bytes| {
-            Box::pin(flow_control.seat(
-                &user,
-                IpAddr::from([127, 0, 0, 1]),
-                RequestClass::Write,
-                bytes,
-            ))
-        };
-        let mut running: Vec<_> = (0..MAX_WRITES_IN_FLIGHT)
+        let write = |bytes| Box::pin(flow_control.seat(flow_of(&user), RequestClass::Write, bytes));
+        let mut running: Vec<_> = (0..SEATS_PER_SHARE[1] * DEFAULT_SHARES)
             .filter_map(|_| write(0).now_or_never())
             .collect();
-        let mut waiting = write((8 * MAX_QUEUE_LENGTH - 1) * WEIGHT_UNIT_BYTES);
+        let mut waiting = write((8 * DEFAULT_QUEUE_LENGTH - 1) * WEIGHT_UNIT_BYTES);
         assert!((&mut waiting).now_or_never().is_none());
         assert!(write(0).await.is_err());
         running.pop();
@@ -383,12 +466,7 @@ mod tests {
             UserInfo::for_service_account("a", "u"),
         );
         let write = || {
-            Box::pin(flow_control.seat(
-                &user,
-                IpAddr::from([127, 0, 0, 1]),
-                RequestClass::LargeWrite,
-                WEIGHT_UNIT_BYTES,
-            ))
+            Box::pin(flow_control.seat(flow_of(&user), RequestClass::LargeWrite, WEIGHT_UNIT_BYTES))
         };
         let seat = write().await.unwrap();
         assert!(write().now_or_never().is_none());

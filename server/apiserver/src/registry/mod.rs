@@ -40,10 +40,11 @@ use self::generic::strategy::{DefaultStrategy, Strategy};
 use self::resource::resourceclaim::ResourceClaimStrategy;
 use self::resource::resourceclaimtemplate::ResourceClaimTemplateStrategy;
 use crate::admission::Admission;
+use crate::aggregator::Aggregator;
 use crate::authentication::Authenticator;
 use crate::authentication::preconditions::AuthContext;
 use crate::authorization::Authorizer;
-use crate::discovery::ResourceSetCache;
+use crate::discovery::{ResourceSet, ResourceSetCache};
 use crate::flowcontrol::decode_budget::DecodeBudget;
 use crate::metrics::Metrics;
 use crate::options::{AuthOptions, Options};
@@ -61,6 +62,7 @@ pub(crate) struct Registry {
     pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) admission: Admission,
+    pub(crate) aggregator: Aggregator,
     pub(crate) options: Options,
     pub(crate) auth_options: Arc<AuthOptions>,
     pub(crate) metrics: Arc<Metrics>,
@@ -109,6 +111,16 @@ impl Registry {
             // The future of a write is large. Box it, so that reads do not pay for its size.
             _ => Box::pin(self.mutate(request)).await,
         }
+    }
+
+    /// Returns a resource set that includes every CRD and APIService whose write was acknowledged before the call.
+    pub(crate) async fn latest_resource_set(&self) -> Result<Arc<ResourceSet>, Status> {
+        self.resource_sets.latest(&self.storage).await?;
+        self.aggregator
+            .reflector
+            .wait_for_revision(self.storage.snapshot().revision)
+            .await?;
+        Ok(self.resource_sets.current())
     }
 
     /// Builds a request that the server makes on its own behalf.

@@ -78,6 +78,17 @@ impl Target {
 }
 
 impl Path {
+    /// Returns the group and the version that the path belongs to.
+    pub(crate) fn group_version(&self) -> Option<(&str, &str)> {
+        match self {
+            Self::Resource(Target { group, version, .. }) | Self::GroupVersion(group, version) => {
+                Some((group, version))
+            }
+            Self::OpenApi3Document(name) => name.strip_prefix("apis/")?.split_once('/'),
+            _ => None,
+        }
+    }
+
     pub(crate) fn parse(path: &str) -> Self {
         let trimmed = path.trim_matches('/');
         if trimmed.is_empty() {

@@ -293,7 +293,7 @@ impl StorageClient {
     }
 
     /// Grants a lease of `ttl` seconds.
-    async fn grant(&self, ttl: i64) -> Result<i64, Status> {
+    pub(crate) async fn grant(&self, ttl: i64) -> Result<i64, Status> {
         // The ID is negative, which prevents etcd clients from revoking the lease and deleting its objects.
         let id = i64::from_be_bytes(meta::random()) | i64::MIN;
         Ok(self.backend.grant_lease(id, ttl).await?)

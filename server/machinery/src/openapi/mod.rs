@@ -100,9 +100,9 @@ pub fn v2_json(scheme: &Scheme) -> Value {
     v2::document(&defs, scheme)
 }
 
-/// Returns `/openapi/v2` as `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`, which kubectl requests.
-pub fn v2_protobuf(scheme: &Scheme) -> Vec<u8> {
-    protobuf::document(&v2_json(scheme))
+/// Encodes a v2 document as `application/com.github.proto-openapi.spec.v2@v1.0+protobuf`, which kubectl requests.
+pub fn v2_protobuf(document: &Value) -> Vec<u8> {
+    protobuf::document(document)
 }
 
 /// Returns the name of the document that contains a resource.

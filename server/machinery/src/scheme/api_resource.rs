@@ -186,12 +186,17 @@ impl ApiResource {
         &TOKEN_REQUEST
     }
 
-    fn of_subresource(group: &str, kind: &str) -> Self {
+    /// Returns a resource that describes the object of a subresource, such as `PodExecOptions`.
+    ///
+    /// # Panics
+    ///
+    /// Panics if an argument is not a plain name.
+    pub fn of_subresource(group: &str, kind: &str) -> Self {
         let plural = format!("{}s", kind.to_lowercase());
         Self {
             schema: Models::builtin().by_gvk(group, "v1", kind),
             ..serde_saphyr::from_str(&format!(
-                "{{group: {group}, kind: {kind}, plural: {plural}}}"
+                "{{group: '{group}', kind: {kind}, plural: {plural}}}"
             ))
             .expect("the literal is a valid resource")
         }

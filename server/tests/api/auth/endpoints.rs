@@ -256,3 +256,65 @@ fn builtin_controllers_pause_while_a_controller_manager_holds_its_lease() {
     .ok(200);
     api.wait_until_gone(&format!("{SECRETS}/orphan"));
 }
+
+#[test]
+fn a_service_cidr_extends_the_range_of_cluster_ips() {
+    let api = Api::start_with(&["--service-cluster-ip-range=10.0.0.0/30".to_owned()]);
+    let (services, cidrs) = (
+        "/api/v1/namespaces/default/services",
+        "/apis/networking.k8s.io/v1/servicecidrs",
+    );
+    let service = |address: &str| json!({ "metadata": { "generateName": "a-" }, "spec": { "clusterIP": address, "ports": [{ "port": 80 }] } });
+    assert_eq!(
+        api.create(services, &service(""))["spec"]["clusterIP"],
+        "10.0.0.2"
+    );
+    api.send(&post(services, &service(""))).ok(500);
+    api.send(&post(services, &service("10.1.0.9"))).ok(422);
+    api.create(
+        cidrs,
+        &json!({ "metadata": { "name": "more" }, "spec": { "cidrs": ["10.1.0.0/24"] } }),
+    );
+    api.create(services, &service("10.1.0.9"));
+    assert!(
+        api.create(services, &service(""))["spec"]["clusterIP"]
+            .as_str()
+            .unwrap()
+            .starts_with("10.1.0.")
+    );
+    api.wait(&format!("{cidrs}/kubernetes"), |cidr| {
+        cidr.json()["status"]["conditions"][0]["status"] == "True"
+    });
+}
+
+#[test]
+fn the_serving_flags_of_kubeadm_work() {
+    let (dir, port) = (TempDir::new().unwrap(), holdfast_testkit::free_port());
+    let ca = holdfast_testkit::CertificateAuthority::new(dir.path(), "ca");
+    ca.issue("server", &["127.0.0.1"]);
+    ca.issue_with("admin", &[], |params| {
+        params
+            .distinguished_name
+            .push(rcgen::DnType::OrganizationName, "system:masters")
+    });
+    let flags = format!(
+        "--secure-port={port} --bind-address=127.0.0.1 --advertise-address=192.0.2.7 --etcd-servers=https://127.0.0.1:2379 \
+         --tls-cert-file={} --tls-private-key-file={} --client-ca-file={}",
+        ca.file("server.crt"),
+        ca.file("server.key"),
+        ca.file("ca.crt")
+    );
+    let data = dir.path().join("data");
+    let _node = Node::start_with(&data, &flags.split_whitespace().collect::<Vec<_>>());
+    let proxy = crate::tls_proxy::open(&format!("127.0.0.1:{port}"), dir.path(), Some("admin"));
+    let endpoints = get("/api/v1/namespaces/default/endpoints/kubernetes");
+    holdfast_testkit::eventually("the advertised address", || {
+        crate::http_client::Connection::open(&proxy)
+            .unwrap()
+            .call(&endpoints)
+            .unwrap()
+            .text()
+            .contains("192.0.2.7")
+    });
+    assert!(!data.join("pki").exists());
+}

@@ -76,3 +76,45 @@ fn a_user_who_reads_no_responses_gets_429() {
         });
     }
 }
+
+#[test]
+fn a_flow_schema_assigns_requests_to_a_priority_level() {
+    let api = Api::start();
+    let group = "/apis/flowcontrol.apiserver.k8s.io/v1";
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("user", "cluster-admin"),
+    );
+    let token = api.account("user");
+    let subjects = json!([{ "kind": "ServiceAccount", "serviceAccount": { "namespace": "default", "name": "*" } }, { "kind": "Group", "group": { "name": "system:masters" } }]);
+    let rules = json!([{ "verbs": ["list"], "apiGroups": [""], "resources": ["secrets"], "namespaces": ["*"] }]);
+    let spec = json!({ "priorityLevelConfiguration": { "name": "none" }, "rules": [{ "subjects": subjects, "resourceRules": rules }] });
+    api.create(
+        &format!("{group}/flowschemas"),
+        &json!({ "metadata": { "name": "secrets" }, "spec": spec }),
+    );
+    let wait_until_dangling = |status: &str| {
+        api.wait(&format!("{group}/flowschemas/secrets"), |schema| {
+            schema.json()["status"]["conditions"][0]["status"] == status
+        })
+    };
+    wait_until_dangling("True");
+    let list = |resource: &str| get(format!("/api/v1/namespaces/default/{resource}"));
+    api.send(&list("secrets").bearer(&token)).ok(200);
+
+    let spec = json!({ "type": "Limited", "limited": { "nominalConcurrencyShares": 0, "limitResponse": { "type": "Reject" } } });
+    api.create(
+        &format!("{group}/prioritylevelconfigurations"),
+        &json!({ "metadata": { "name": "none" }, "spec": spec }),
+    );
+    wait_until_dangling("False");
+    holdfast_testkit::eventually("a rejection", || {
+        api.send(&list("secrets").bearer(&token)).status == 429
+    });
+    api.send(&list("configmaps").bearer(&token)).ok(200);
+    api.send(&list("secrets")).ok(200);
+
+    let builtin = format!("{group}/flowschemas/catch-all");
+    api.send(&crate::http_client::delete(&builtin)).ok(200);
+    api.wait_for(&builtin);
+}

@@ -6,9 +6,7 @@ use std::fmt::Write as _;
 use std::process::Command;
 
 use holdfast_apiserver::options::AdmissionPlugin;
-use holdfast_machinery::json::json;
 use holdfast_machinery::scheme::api_resource::Scheme;
-use holdfast_machinery::validation::warnings::warnings;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
@@ -148,19 +146,9 @@ fn resource_support(api_version: &str, name: &str) -> &'static str {
     let Some(resource) = Scheme::builtin().find_resource(group, version, plural) else {
         return "refused";
     };
-    if CONNECTIONS.contains(&subresource)
-        || (!subresource.is_empty() && resource.subresource(subresource).is_none())
-    {
-        return "refused";
-    }
-    let warnings = warnings(resource, &json!({ "spec": { "service": {} } }), None);
-    if warnings
-        .iter()
-        .any(|warning| warning.starts_with("Holdfast"))
-    {
-        "warned"
-    } else {
-        "done"
+    match subresource.is_empty() || resource.subresource(subresource).is_some() {
+        true => "done",
+        false => "refused",
     }
 }
 

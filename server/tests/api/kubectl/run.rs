@@ -236,14 +236,6 @@ impl Run<'_> {
     }
 }
 
-/// Removes Holdfast's "has no effect yet" warnings, which kube-apiserver does not send.
-fn strip_no_effect_warnings(text: &str) -> String {
-    let lines = text.split_inclusive('\n');
-    let is_no_effect =
-        |line: &&str| line.starts_with("Warning: ") && line.contains(" has no effect yet: ");
-    lines.filter(|line| !is_no_effect(line)).collect()
-}
-
 fn indented(text: &str) -> String {
     let lines = text.trim_end().lines();
     let lines: Vec<String> = lines.map(|line| format!("      {line}")).collect();
@@ -269,7 +261,7 @@ impl Running {
             // A command killed by a signal has no exit code. No case expects -1.
             exit: status.map(|status| status.code().unwrap_or(-1)),
             out: self.out.text(),
-            err: strip_no_effect_warnings(&self.err.text()),
+            err: self.err.text(),
         }
     }
 }

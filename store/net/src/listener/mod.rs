@@ -32,6 +32,7 @@ use futures_util::future::BoxFuture;
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use limiter::{ActiveRequest, ConnectionLimiter, ConnectionSlot, ConnectionState, ResponseBody};
 use parking_lot::Mutex;
@@ -45,7 +46,7 @@ use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use crate::body::Body;
+use crate::body::{Body, UpgradeHandler};
 use crate::tls::{PresentedCertificate, Tls};
 
 /// The HTTP/2 connection preface.
@@ -457,19 +458,22 @@ async fn serve(
         protocol,
         peer,
     } = accepted.inspect_err(|error| shared.log_rejection(error, address))?;
-    let connection = Arc::new((shared.service.clone(), peer));
+    let upgrade = Arc::new(PendingUpgrade::default());
+    let connection = Arc::new((shared.service.clone(), peer, upgrade.clone()));
     let (budget, state) = (shared.budget.clone(), slot.state.clone());
     let service = service_fn(move |request| {
         let connection = connection.clone();
         let busy = ActiveRequest::new(&state);
-        let request = RequestBody::wrap(request, &budget);
+        let mut request = RequestBody::wrap(request, &budget);
+        let on_upgrade = request.extensions_mut().remove();
         async move {
-            let (service, peer) = &*connection;
-            let response = if busy.exceeds_limit() {
+            let (service, peer, upgrade) = &*connection;
+            let mut response = if busy.exceeds_limit() {
                 too_many_requests()
             } else {
                 service.respond(peer, request).await
             };
+            upgrade.take_handler(on_upgrade, response.body_mut());
             Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, busy)))
         }
     });
@@ -503,9 +507,44 @@ async fn serve(
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADER_TIMEOUT)
                 .max_buf_size(MAX_HEADER_BYTES as usize)
-                .serve_connection(TokioIo::new(stream), service);
-            serve_until(shutdown, served, |served| served.graceful_shutdown()).await
+                .serve_connection(TokioIo::new(stream), service)
+                .with_upgrades();
+            serve_until(shutdown, served, |served| served.graceful_shutdown()).await?;
+            Ok(upgrade.serve(slot, shared.stop.clone()).await?)
         }
+    }
+}
+
+/// The handler of a connection that has sent status 101.
+#[derive(Default)]
+struct PendingUpgrade(Mutex<Option<(OnUpgrade, UpgradeHandler)>>);
+
+impl PendingUpgrade {
+    fn take_handler(&self, on_upgrade: Option<OnUpgrade>, body: &mut Body) {
+        if matches!(body, Body::Upgrade(_))
+            && let Body::Upgrade(handler) = std::mem::replace(body, Body::Empty)
+        {
+            *self.0.lock() = on_upgrade.map(|on_upgrade| (on_upgrade, handler));
+        }
+    }
+
+    /// Runs the handler, if there is one. The connection keeps its slot, and counts as busy.
+    async fn serve(
+        &self,
+        slot: &ConnectionSlot,
+        mut stop: watch::Receiver<bool>,
+    ) -> hyper::Result<()> {
+        let Some((on_upgrade, handler)) = self.0.lock().take() else {
+            return Ok(());
+        };
+        let _busy = ActiveRequest::new(&slot.state);
+        let upgraded = TokioIo::new(on_upgrade.await?);
+        tokio::select! {
+            () = handler(upgraded) => {}
+            _ = stop.wait_for(|is_stopping| *is_stopping) => {}
+            () = slot.evicted() => {}
+        }
+        Ok(())
     }
 }
 

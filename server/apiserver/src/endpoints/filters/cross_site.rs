@@ -28,7 +28,10 @@ pub(crate) fn check<B>(request: &Request<B>, is_insecure: bool) -> Result<(), St
             "the request comes from a web page of another site",
         ));
     }
-    if let Some(origin) = header(ORIGIN.as_str())
+    // Some WebSocket libraries always send an origin. A page cannot change the user agent of a WebSocket.
+    let is_library = header("upgrade").is_some()
+        && header("user-agent").is_none_or(|agent| !agent.starts_with("Mozilla/"));
+    if let Some(origin) = header(ORIGIN.as_str()).filter(|_| !is_library)
         && origin.split_once("://").is_none_or(|(_, at)| at != host)
     {
         return Err(forbidden(&format!(

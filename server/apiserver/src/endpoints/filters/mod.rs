@@ -3,6 +3,7 @@
 
 pub(crate) mod cross_site;
 pub(crate) mod impersonation;
+pub(crate) mod priority;
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use holdfast_machinery::auth::{Attributes, UserInfo};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody};
-use http::Response;
+use http::{Response, StatusCode};
 
 use super::Handler;
 use super::handlers::LazyBody;
@@ -20,7 +21,7 @@ use crate::authentication::preconditions::AuthContext;
 use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::path::Path;
-use crate::response;
+use crate::{proxy, response};
 
 /// How often a request is attempted while the permissions of its user keep changing.
 const MAX_AUTH_ATTEMPTS: usize = 8;
@@ -48,6 +49,8 @@ pub(crate) struct RequestContext<'a> {
     user: Option<Arc<UserInfo>>,
     /// Whether the path names a served resource.
     pub(crate) is_served_resource: bool,
+    /// Whether the request may have been sent to another server, so that it must not be retried.
+    pub(crate) is_forwarded: bool,
     /// The warnings to send if the request fails.
     pub(crate) error_warnings: Vec<String>,
 }
@@ -71,6 +74,7 @@ impl Handler {
             audit_context: AuditContext::default(),
             user: None,
             is_served_resource: false,
+            is_forwarded: false,
             error_warnings: Vec::new(),
         };
         let response = match cross_site_check {
@@ -114,6 +118,9 @@ impl Handler {
             context.error_warnings.clear();
             let auth = self.authenticate_and_authorize(context).await?;
             let response = self.route(context, &auth).await;
+            if context.is_forwarded {
+                return Ok(self.finish_forwarded(response?, auth, context));
+            }
             // A read may have caught up to a revision at which the permission is revoked. A write checks that in its
             // transaction.
             let needs_recheck = context.info.is_read()
@@ -133,6 +140,22 @@ impl Handler {
         }
         let message = "the permissions of the user keep changing, please try again later";
         Err(Status::new(Reason::TooManyRequests, message).with_retry_after(1))
+    }
+
+    /// Keeps the audit event of a forwarded request open until its response ends.
+    fn finish_forwarded(
+        self: &Arc<Self>,
+        response: Response<Body>,
+        auth: AuthContext,
+        context: &mut RequestContext<'_>,
+    ) -> Response<Body> {
+        if context.info.verb == "watch" && response.status() == StatusCode::OK {
+            return self.stream_while_authorized(response, auth, context);
+        }
+        context
+            .audit_context
+            .record_started(response.status().as_u16());
+        proxy::hold(response, std::mem::take(&mut context.audit_context))
     }
 
     async fn authenticate_and_authorize(
@@ -212,7 +235,7 @@ impl Handler {
             is_served_resource,
             ..
         }: &RequestContext<'_>,
-        code: http::StatusCode,
+        code: StatusCode,
     ) {
         let elapsed = info.received_at.elapsed();
         // Clients control paths and methods, so only known ones become labels.

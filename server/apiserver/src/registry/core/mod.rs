@@ -2,6 +2,7 @@
 
 pub(crate) mod componentstatus;
 pub(crate) mod limitrange;
+pub(crate) mod location;
 pub(crate) mod namespace;
 pub(crate) mod persistentvolume;
 pub(crate) mod pod;

@@ -10,6 +10,7 @@ use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{ErrorType, FieldError, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
+use crate::options::ServiceCidr;
 use crate::registry::Registry;
 use crate::registry::generic::strategy::Strategy;
 use crate::request::Request;
@@ -353,11 +354,16 @@ fn allocate_cluster_ip(
         .to_owned();
     let address = match requested.as_str() {
         "None" => requested,
-        "" => find_free_ip(registry)?,
+        "" => find_free_ip(registry, txn)?,
         _ if before.address.as_deref() == Some(&requested) => requested,
         _ => {
             let is_free = match requested.parse::<Ipv4Addr>() {
-                Ok(address) if registry.options.service_cidr.contains(address) => {
+                Ok(address)
+                    if select_range(registry, txn, |cidr| {
+                        Ok(cidr.contains(address).then_some(()))
+                    })?
+                    .is_some() =>
+                {
                     registry.storage.get(&address_key(&requested))?.is_none()
                 }
                 _ => {
@@ -423,8 +429,43 @@ fn ip_address_object(service: &Value, address: &str, now: i64) -> Value {
     })
 }
 
-fn find_free_ip(registry: &Registry) -> Result<String, Status> {
-    let cidr = registry.options.service_cidr;
+/// Returns the first result for the range of the flag, or else for a ServiceCIDR that is not being deleted. The write
+/// then requires that this ServiceCIDR is unchanged.
+fn select_range<T>(
+    registry: &Registry,
+    txn: &mut Txn,
+    select: impl Fn(ServiceCidr) -> Result<Option<T>, Status>,
+) -> Result<Option<T>, Status> {
+    if let Some(found) = select(registry.options.service_cidr)? {
+        return Ok(Some(found));
+    }
+    let (storage, resource) = (
+        &registry.storage,
+        meta::builtin("networking.k8s.io", "v1", "servicecidrs"),
+    );
+    for object in storage.list_decoded(&storage.snapshot(), resource, "")? {
+        let object = object?;
+        let ranges = object["spec"]["cidrs"]
+            .items()
+            .iter()
+            .filter(|_| !meta::is_terminating(&object));
+        for range in ranges.filter_map(|range| ServiceCidr::parse(range.text())) {
+            if let Some(found) = select(range)? {
+                let revision = meta::field(&object, "resourceVersion").parse().unwrap_or(0);
+                txn.compare_mod_revision(&resource.key("", meta::field(&object, "name")), revision);
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
+}
+
+fn find_free_ip(registry: &Registry, txn: &mut Txn) -> Result<String, Status> {
+    let found = select_range(registry, txn, |cidr| find_free_ip_in(registry, cidr))?;
+    found.ok_or_else(|| error::range_exhausted("range is full: no service address is free"))
+}
+
+fn find_free_ip_in(registry: &Registry, cidr: ServiceCidr) -> Result<Option<String>, Status> {
     // The lowest IPs are reserved for Services that request a specific one, as long as others are free.
     let (low, end) = ((cidr.size() / 16).clamp(2, 256), cidr.size() - 1);
     let random =
@@ -432,12 +473,10 @@ fn find_free_ip(registry: &Registry) -> Result<String, Status> {
     for host in random.chain(low..end).chain(2..low) {
         let address = Ipv4Addr::from(cidr.base + host).to_string();
         if registry.storage.get(&address_key(&address))?.is_none() {
-            return Ok(address);
+            return Ok(Some(address));
         }
     }
-    Err(error::range_exhausted(
-        "range is full: no service address is free",
-    ))
+    Ok(None)
 }
 
 fn allocate_node_ports(

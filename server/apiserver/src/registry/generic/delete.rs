@@ -107,7 +107,7 @@ impl DeleteOptions {
     }
 
     /// Returns the options as policies and webhooks see them.
-    pub(super) fn to_value(&self) -> Value {
+    pub(crate) fn to_value(&self) -> Value {
         fn present<const COUNT: usize>(fields: [(&str, Value); COUNT]) -> Value {
             fields
                 .into_iter()
