@@ -6,6 +6,8 @@
 #   make jepsen         fault injection on real clusters, as root: make jepsen MINUTES=3 NODES=3
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
 #   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in jepsen/kubernetes/go.mod
+#   make cluster        three members with real nodes on this machine, as root
+#   make conformance    the conformance suite of Kubernetes on such a cluster; with faults: FAULTS=1
 #   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make dist           an optimised, self-contained binary for servers; with profile-guided optimisation: PGO=1
 #   make bench          benchmarks: make bench WHAT="compare --members 3"; the list: make bench WHAT=--help
@@ -38,6 +40,15 @@ else
 	@echo "Starting one node. For a cluster on this machine: make run NODES=3"
 	@target/quick/holdfast --data-dir $(DATA) --listen-api-urls https://127.0.0.1:6443
 endif
+
+CLUSTER = $(SUDO:sudo=sudo -E) jepsen/cluster
+cluster: quick
+	@$(INSTALL) kubernetes kubectl nodes
+	@$(CLUSTER)/cluster.sh run
+
+conformance: quick
+	@$(INSTALL) kubernetes kubectl nodes conformance
+	@$(CLUSTER)/conformance.sh
 
 control-plane: quick
 	@$(INSTALL) kubernetes kubectl etcd

@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness delays seeds browser clients kueue library control-plane etcd-e2e upgrade doc mutants dist)
+parts=(faults controls robustness delays seeds browser clients kueue library control-plane cluster etcd-e2e upgrade doc mutants dist)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
@@ -64,6 +64,12 @@ part_library() { tests --test library -- --ignored; }
 part_control-plane() {
   .ci/tools.sh kubernetes clients
   tests --test api --test cluster -- --ignored control_plane
+}
+
+# Real nodes that kubeadm has joined to three members.
+part_cluster() {
+  .ci/tools.sh kubernetes kubectl nodes
+  $sudo env BINARY="$holdfast" HOLDFAST_CACHE="$HOLDFAST_CACHE" jepsen/cluster/smoke.sh
 }
 
 # etcd's own end-to-end tests. RUN selects a subset.

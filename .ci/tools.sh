@@ -5,6 +5,7 @@
 #   build rocksdb                 build dependencies; the prebuilt RocksDB
 #   test etcd kubectl             for `make test`
 #   browser clients robustness    for parts of `make test-long`
+#   nodes conformance             for `make cluster` and `make conformance`
 #   kubernetes kueue kwok go cargo-deny
 #
 # Debian's packages are installed with apt. Everything else goes to $HOLDFAST_CACHE (default: ~/.cache/holdfast).
@@ -122,20 +123,57 @@ install_etcd() {
   cached etcd "$(version jepsen/etcd go.etcd.io/etcd/server/v3)" build
 }
 
-# kubernetes NAME COMMAND.. builds Kubernetes binaries.
+# kubernetes NAME COMMAND.. is like `cached`, for a command that builds Kubernetes binaries.
 kubernetes() {
   local version minor name=$1 package=k8s.io/component-base/version
   shift
   version=$(version jepsen/kubernetes k8s.io/kubernetes)
   minor=$(cut -d. -f2 <<<"$version")
   local ldflags="-X $package.gitVersion=v$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
-  build() { go_build jepsen/kubernetes -o "$out/" "$@"; }
-  cached "$name" "$version" build "${@/#/k8s.io/kubernetes/cmd/}"
+  cached "$name" "$version" "$@"
 }
 
-install_kubectl() { kubernetes kubectl kubectl; }
+commands() { go_build jepsen/kubernetes -o "$out/" "${@/#/k8s.io/kubernetes/cmd/}"; }
 
-install_kubernetes() { kubernetes kubernetes kube-apiserver kube-controller-manager kube-scheduler; }
+install_kubectl() { kubernetes kubectl commands kubectl; }
+
+install_kubernetes() { kubernetes kubernetes commands kube-apiserver kube-controller-manager kube-scheduler; }
+
+# Real nodes, and container images that are assembled here, because no image registry is needed.
+install_nodes() {
+  packages containerd crun haproxy /usr/lib/cni/bridge:containernetworking-plugins nft:nftables iptables ip:iproute2 \
+    dig:bind9-dnsutils nc.openbsd:netcat-openbsd curl gcc jq openssl python3
+  install_etcd
+  coredns() {
+    if has micromamba; then
+      micromamba create -q -y -p "$out/.conda" -c conda-forge coredns && cp "$out/.conda/bin/coredns" "$out/" && rm -r "$out/.conda"
+    else
+      install_go && CGO_ENABLED=0 GOBIN=$out go install github.com/coredns/coredns@v1.12.4
+    fi
+  }
+  cached coredns 1 coredns
+  build() {
+    commands kubeadm kubelet kube-proxy
+    go_build jepsen/kubernetes -o "$out/" k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver
+  }
+  kubernetes nodes build
+  images() {
+    local debs=$out/.debs
+    mkdir "$debs" && (cd "$debs" && apt-get download -qq busybox-static nginx && for deb in *.deb; do dpkg -x "$deb" .; done)
+    python3 jepsen/cluster/images.py "$(go -C jepsen/kubernetes list -m -f '{{.Dir}}' k8s.io/kubernetes)" "$debs" "$out/images.tar"
+    rm -r "$debs"
+  }
+  cached images "$(digest jepsen/cluster/images.py jepsen/kubernetes/go.mod)" images
+}
+
+# The tests are compiled without optimization, which is much faster.
+install_conformance() {
+  build() {
+    go_build jepsen/kubernetes -o "$out/" github.com/onsi/ginkgo/v2/ginkgo
+    verb=test go_build jepsen/kubernetes -c -vet=off -gcflags='k8s.io/kubernetes/test/...=-N -l -dwarf=false' -o "$out/e2e.test" k8s.io/kubernetes/test/e2e
+  }
+  kubernetes conformance build
+}
 
 # kwok simulates nodes. Stages from its module define the lifecycle of its nodes and pods.
 install_kwok() {

@@ -385,7 +385,7 @@ fn a_webhook_that_hangs_does_not_stop_the_controllers() {
     let server = JsonServer::start(move |_, _, _| {
         counter.fetch_add(1, Ordering::Relaxed);
         loop {
-            std::thread::park();
+            thread::park();
         }
     });
     let api = Api::start();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use holdfast_net::tls::{ClientAuthMode, Identity, Settings, Tls};
-use holdfast_testkit::CertificateAuthority;
+use holdfast_testkit::certificates::CertificateAuthority;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::io::{

@@ -5,7 +5,8 @@ use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_testkit::{CertificateAuthority, Node, free_port, tool};
+use holdfast_testkit::certificates::CertificateAuthority;
+use holdfast_testkit::{Node, free_port, tool};
 use serde_json::{Value, json};
 
 use crate::harness::{Api, PODS, pod};

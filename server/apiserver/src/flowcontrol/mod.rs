@@ -300,7 +300,7 @@ impl FlowControl {
         };
         Ok(Seat {
             _permit: None,
-            flow_permits: Some((flow, [queued, seat, level_seat])),
+            flow_permits: Some((flow.clone(), [queued, seat, level_seat])),
         })
     }
 

@@ -290,7 +290,7 @@ fn a_service_cidr_extends_the_range_of_cluster_ips() {
 #[test]
 fn the_serving_flags_of_kubeadm_work() {
     let (dir, port) = (TempDir::new().unwrap(), holdfast_testkit::free_port());
-    let ca = holdfast_testkit::CertificateAuthority::new(dir.path(), "ca");
+    let ca = holdfast_testkit::certificates::CertificateAuthority::new(dir.path(), "ca");
     ca.issue("server", &["127.0.0.1"]);
     ca.issue_with("admin", &[], |params| {
         params

@@ -1,6 +1,7 @@
 //! Flow control: a user who floods the server gets 429 without delaying other users.
 
 use holdfast_testkit::eventually;
+use serde_json::json;
 
 use super::{RBAC, binding};
 use crate::harness::{Api, CONFIG_MAPS, config_map};
@@ -108,7 +109,7 @@ fn a_flow_schema_assigns_requests_to_a_priority_level() {
         &json!({ "metadata": { "name": "none" }, "spec": spec }),
     );
     wait_until_dangling("False");
-    holdfast_testkit::eventually("a rejection", || {
+    eventually("a rejection", || {
         api.send(&list("secrets").bearer(&token)).status == 429
     });
     api.send(&list("configmaps").bearer(&token)).ok(200);
