@@ -27,7 +27,7 @@ up() {
       unshare --net --mount --uts --ipc --cgroup --pid --fork --kill-child --mount-proc bash "$here/control-plane.sh"
   ) 3>"$dir/progress" >"$dir/control-plane.log" 2>&1 </dev/null &
   await 10 pgrep -P $! -f control-plane.sh && pgrep -P $! >"$dir/pid"
-  sed '/The cluster is ready/q' < <(tail -n +1 -F --pid "$(cat "$dir/pid")" "$dir/progress")
+  sed -u '/The cluster is ready/q' < <(tail -n +1 -F --pid "$(cat "$dir/pid")" "$dir/progress")
   is_up || { tail "$dir/control-plane.log" >&2 && down && fail "The cluster did not start. Its logs are in $dir."; }
 }
 
@@ -46,8 +46,8 @@ down() {
 
 enter() {
   is_up || fail "No cluster is running. Start one with: make cluster"
-  nsenter -t "$(cat "$dir/pid")" --net --mount --uts --ipc --pid --wd="$PWD" \
-    env -i PATH="$tools:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$dir" TERM="${TERM:-dumb}" KUBECONFIG=/etc/kubernetes/super-admin.conf "${@:-bash}"
+  nsenter -t "$(cat "$dir/pid")" --net --mount --uts --ipc --pid \
+    env -i -C "$PWD" PATH="$tools:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$dir" TERM="${TERM:-dumb}" KUBECONFIG=/etc/kubernetes/super-admin.conf "${@:-bash}"
 }
 
 etcdctl() {
@@ -96,7 +96,7 @@ END
     ;;
   hashes)
     revision=$(etcdctl endpoint status -w json | jq '[.[].Status.header.revision] | min')
-    etcdctl endpoint hashkv --rev "$revision" -w json | jq -e '[.[].HashKV] | ., (unique | length == 1)' -c
+    etcdctl endpoint hashkv --rev "$revision" -w json | jq -e '[.[].HashKV.hash] | ., (unique | length == 1)' -c
     ;;
   *) sed -n '2,/^set/s/^# \{0,1\}//p' "$0" && exit 2 ;;
 esac

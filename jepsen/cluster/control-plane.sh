@@ -5,6 +5,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 [ $$ = 1 ] || fail "Use cluster.sh."
 
+trap 'exit 1' TERM
 progress() { step "$@" >&3; }
 version=$(kubeadm version -o short)
 token=$(openssl rand -hex 3).$(openssl rand -hex 8)
@@ -104,7 +105,7 @@ for node in $(seq "$NODES"); do
   (
     enter_new_cgroup "node$node" >/dev/null
     exec nsenter --net="/run/netns/node$node" unshare --mount --uts --ipc --cgroup --pid --fork --mount-proc bash "$here/node.sh" "$node"
-  ) >"$dir/node$node.log" 2>&1 &
+  ) >"$dir/node$node.log" 2>&1 || { echo "node$node has ended; see node$node.log" && kill 1; } &
 done
 
 progress "Starting $MEMBERS members ($SERVER) behind a load balancer"

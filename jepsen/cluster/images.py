@@ -89,9 +89,9 @@ def programs(*names, directory="/usr/bin"):
 
 
 def image(keys, layers, **config):
-    for key in keys.split():
+    for name in sorted({NAMES[key] for key in keys.split()}):
         # The label makes each name an image of its own.
-        runtime = {"Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"], "Labels": {"id": key}, **config}
+        runtime = {"Env": ["PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"], "Labels": {"name": name}, **config}
         rootfs = {"type": "layers", "diff_ids": [one["digest"] for one in layers]}
         document = {"architecture": ARCHITECTURE, "os": "linux", "config": runtime, "rootfs": rootfs}
         manifest = {
@@ -100,7 +100,7 @@ def image(keys, layers, **config):
             "config": blob(json.dumps(document).encode(), "config.v1+json"),
             "layers": layers,
         }
-        annotations = {"io.containerd.image.name": NAMES[key]}
+        annotations = {"io.containerd.image.name": name}
         manifests.append({**blob(json.dumps(manifest).encode(), "manifest.v1+json"), "annotations": annotations})
 
 
@@ -114,17 +114,17 @@ base = layer({
     "/tmp": Directory(0o1777),
     **{f"/bin/{applet}": Link("busybox") for applet in run(busybox, "--list").split()},
     "/bin/busybox": read(busybox),
+    # The shell of Debian's busybox prefers its own applets to the PATH, and drops variables with a dash in their name.
+    **programs("bash", directory="/bin"),
+    "/bin/sh": Link("bash"),
     "/etc/passwd": b"root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/home:/bin/false\nuser-defined-in-image:x:1000:1000::/home:/bin/sh\n",
     "/etc/group": b"root:x:0:\nnogroup:x:65534:\nuser-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n",
 })
 image("BusyBox", [base], Cmd=["sh"])
 image("NonRoot", [base], Cmd=["sh"], User="1234")
 
-# Debian's busybox prefers its own applets to the programs on the PATH, so sh is bash wherever those matter.
 tools = layer({
-    **programs("bash", "curl", "dig", "getent", "ip", "nc.openbsd", "ss"),
-    "/bin/bash": Link("/usr/bin/bash"),
-    "/bin/sh": Link("/usr/bin/bash"),
+    **programs("curl", "dig", "getent", "ip", "nc.openbsd", "ss"),
     "/etc/nsswitch.conf": b"hosts: files dns\n",
     "/usr/bin/nc": Link("nc.openbsd"),
 })

@@ -13,7 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::scheme::api_resource::ApiResource;
-use holdfast_net::http_client::HttpClient;
+use holdfast_net::http_client::{HttpClient, HttpError};
 use holdfast_net::offload::Offload;
 use holdfast_net::tls::{Settings, Tls};
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
@@ -313,7 +313,11 @@ impl Webhook {
         self.client()?
             .send(request, timeout, max_response_bytes)
             .await
-            .map_err(|error| error.to_string())
+            .map_err(|error| match error {
+                // Clients look for upstream's wording.
+                HttpError::Timeout => format!("{error}: context deadline exceeded"),
+                HttpError::Failed(message) => message,
+            })
     }
 
     fn client(&self) -> Result<&HttpClient, String> {

@@ -72,7 +72,8 @@ pub fn validate_update(
 /// Checks the syntax of the CEL selectors in a part of a device class or a claim. The scheduler checks their types.
 fn check_device_selectors(path: &str, value: &Value, errors: &mut Vec<FieldError>) {
     let source = value["cel"]["expression"].text();
-    if (1..=MAX_SELECTOR_BYTES).contains(&source.len())
+    if value["cel"].is_object()
+        && source.len() <= MAX_SELECTOR_BYTES
         && let Err(error) = cel::check_syntax(source)
     {
         let error = FieldError::new(

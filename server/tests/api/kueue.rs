@@ -18,7 +18,7 @@ const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";
 /// Creates Kueue's CRDs and webhook configurations. The webhooks are addressed by URL instead of a Service.
 fn install(api: &Api, port: u16, ca_bundle: &str) {
     let manifests = std::fs::read_to_string(tool("kueue.yaml")).unwrap();
-    for manifest in manifests.split("---\n").filter(|text| !text.is_empty()) {
+    for manifest in manifests.split("\n---\n") {
         let mut object: Value = serde_saphyr::from_str(manifest).unwrap();
         for webhook in object
             .get_mut("webhooks")
@@ -47,7 +47,7 @@ fn start(api: &Api, dir: &Path, port: u16) -> Node {
         "apiVersion": "config.kueue.x-k8s.io/v1beta2", "kind": "Configuration", "namespace": "kube-system",
         "health": { "healthProbeBindAddress": "0" }, "metrics": { "bindAddress": "0" },
         "webhook": { "host": "127.0.0.1", "port": port, "certDir": "/etc/kueue/metrics/certs" },
-        "internalCertManagement": { "enable": false },
+        "internalCertManagement": { "enable": false }, "leaderElection": { "leaderElect": false },
         "featureGates": { "VisibilityOnDemand": false },
         "integrations": { "frameworks": ["batch/job", "pod"] },
     });

@@ -84,7 +84,9 @@ impl<'a> Deleter<'a> {
         let mut request =
             self.registry
                 .internal_request("delete", resource, &object.namespace, &object.name);
-        request.auth.user = Arc::new(UserInfo::for_service_account("kube-system", controller));
+        request.auth.user = Arc::new(
+            UserInfo::for_service_account("kube-system", controller).with_authentication_group(),
+        );
         if !options.skips_admission {
             request.bulkhead = self.registry.admission.bulkhead(&request);
         }

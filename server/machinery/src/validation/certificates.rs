@@ -92,15 +92,15 @@ pub(super) fn check_max_expiration(request: &Field<'_>, errs: &mut ErrorList) {
         MAX_LIFETIME
     };
     let seconds = request.at("maxExpirationSeconds");
-    if seconds
-        .as_i64()
-        .is_some_and(|seconds| !(MIN_LIFETIME..=max).contains(&seconds))
-    {
-        errs.invalid(
-            &seconds,
-            format!("must be in the range [{MIN_LIFETIME}, {max}]"),
-        );
-    }
+    let bound = match seconds.as_i64() {
+        Some(value) if value < MIN_LIFETIME => format!(">= {MIN_LIFETIME}"),
+        Some(value) if value > max => format!("<= {max}"),
+        _ => return,
+    };
+    errs.invalid(
+        &seconds,
+        format!("if provided, maxExpirationSeconds must be {bound}"),
+    );
 }
 
 fn decoded(field: &Field<'_>) -> Vec<u8> {

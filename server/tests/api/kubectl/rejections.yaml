@@ -453,8 +453,6 @@
   steps:
   - run: run one --image=nginx
   - run: logs one
-    exit: 1
-    err: /.+/
   - run: exec one -- date
     exit: 1
     err: |

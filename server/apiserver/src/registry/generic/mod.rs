@@ -403,8 +403,8 @@ impl Registry {
                 chain
                     .admit(&chain.attributes(Operation::Update, Some(old)), &mut new)
                     .await?;
-                // A webhook may have changed the name or the namespace.
-                update::check_name(request, &new.value)?;
+                // A webhook may have changed the namespace.
+                create::ensure_namespace(resource, &request.target.namespace, &mut new.value)?;
                 new
             }
         };

@@ -204,7 +204,26 @@ impl Session<'_> {
         object
     }
 
+    /// Repeats an update that has conflicted with the status update of a controller.
     fn call(&mut self, method: Method, path: &str, body: &Value) -> Response {
+        let response = self.call_once(method, path, body);
+        if response.status != 409 || !response.text().contains("the object has been modified") {
+            return response;
+        }
+        let mut body = body.clone();
+        let current = self
+            .connection
+            .call(&get(path.split('?').next().unwrap()))
+            .unwrap()
+            .json();
+        if !["APIService", "FlowSchema"].contains(&current["kind"].as_str().unwrap()) {
+            return response;
+        }
+        body["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"].clone();
+        self.call_once(method, path, &body)
+    }
+
+    fn call_once(&mut self, method: Method, path: &str, body: &Value) -> Response {
         // kube-apiserver panics on a few requests, and then closes the connection.
         self.connection
             .call(&method(path.to_owned(), body))
