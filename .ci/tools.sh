@@ -154,7 +154,7 @@ install_nodes() {
   cached coredns 1 coredns
   build() {
     commands kubeadm kubelet kube-proxy
-    go_build jepsen/kubernetes -o "$out/" k8s.io/kubernetes/test/images/agnhost k8s.io/sample-apiserver
+    go_build jepsen/kubernetes -o "$out/" k8s.io/kubernetes/test/images/{agnhost,nonewprivs} k8s.io/sample-apiserver
   }
   kubernetes nodes build
   images() {

@@ -98,6 +98,7 @@ progress "Creating the network and the nodes"
 isolate control-plane
 ip link add br0 type bridge && ip address add "$load_balancer/24" dev br0 && ip link set br0 up
 add_pod_routes
+python3 "$here/registry.py" "$tools/images.tar" 5000 2>"$dir/registry.log" &
 # The members reach Services, such as webhooks, through the kube-proxy of the first node.
 [ "$NODES" = 0 ] || ip route add 10.96.0.0/12 via 172.30.0.11
 for node in $(seq "$NODES"); do

@@ -31,6 +31,10 @@ class Directory(NamedTuple):
     mode: int = 0o755
 
 
+class Setuid(NamedTuple):
+    content: bytes
+
+
 def run(*command):
     return subprocess.run(command, capture_output=True, text=True).stdout
 
@@ -62,6 +66,8 @@ def write_tar(archive, files):
             entry.type, entry.linkname = tarfile.SYMTYPE, content.target
             archive.addfile(entry)
         else:
+            if isinstance(content, Setuid):
+                entry.mode, content = 0o6755, content.content
             entry.size = len(content)
             archive.addfile(entry, io.BytesIO(content))
 
@@ -151,6 +157,7 @@ for name in ("Nautilus", "Kitten"):
     pages = layer({os.path.basename(path): read(path) for path in glob.glob(f"{SOURCE}/test/images/{name.lower()}/html/*")})
     image(name, [base, tools, agnhost, pages], Entrypoint=["/agnhost"], Cmd=["test-webserver"])
 
+image("Nonewprivs", [layer({"/usr/bin/nnp": Setuid(read(shutil.which("nonewprivs")))})], Cmd=["nnp"])
 image("APIServer", [layer(programs("sample-apiserver"))], Entrypoint=["sample-apiserver"])
 image("Etcd", [layer(programs("etcd", directory="/usr/local/bin"))])
 image("kube-proxy", [base, layer(programs("kube-proxy", "nft", directory="/usr/local/bin"))])

@@ -26,6 +26,7 @@ version = 2
   disable_apparmor = true
   enable_unprivileged_ports = true
   restrict_oom_score_adj = true
+  registry.mirrors."registry.k8s.io".endpoint = ["http://$load_balancer:5000"]
 END
 # The conformance tests of RuntimeClass use the second handler.
 for handler in runc test-handler; do

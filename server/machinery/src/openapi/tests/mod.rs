@@ -185,10 +185,10 @@ fn version_2_has_all_paths_and_no_syntax_of_version_3() {
         "#/definitions/io.k8s.api.core.v1.PodSpec"
     );
     assert!(pod["spec"]["description"].is_string());
-    assert_eq!(
-        definitions["io.k8s.apimachinery.pkg.util.intstr.IntOrString"],
-        json!({ "type": "string", "format": "int-or-string" })
-    );
+    let int_or_string = &definitions["io.k8s.apimachinery.pkg.util.intstr.IntOrString"];
+    assert_eq!(int_or_string["type"], "string");
+    assert_eq!(int_or_string["format"], "int-or-string");
+    assert!(int_or_string["oneOf"].is_null());
     let patch =
         &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
     assert!(parameter_names(patch).contains(&"fieldValidation"));
