@@ -1,5 +1,7 @@
 //! The backend quota over gRPC: exceeding it raises an alarm, and writes resume once space is freed and it is disarmed.
 
+use std::path::Path;
+
 use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
@@ -15,13 +17,18 @@ const VALUE: usize = 512 << 10;
 
 async fn start(quota: i64) -> (tempfile::TempDir, Node, Client) {
     let dir = tempfile::tempdir().expect("a temporary directory");
+    let (node, client) = start_in(dir.path(), quota).await;
+    (dir, node, client)
+}
+
+async fn start_in(dir: &Path, quota: i64) -> (Node, Client) {
     let quota = quota.to_string();
     let flags = ["--quota-backend-bytes", &quota];
-    let node = Node::start_with(&dir.path().join("data"), &flags);
+    let node = Node::start_with(&dir.join("data"), &flags);
     let client = holdfast_client::raw::connect(node.endpoint.clone())
         .await
         .expect("the node should accept connections");
-    (dir, node, client)
+    (node, client)
 }
 
 /// Returns a put with an incompressible value.
@@ -194,11 +201,7 @@ async fn a_full_database_rejects_puts_until_space_is_freed_and_the_alarm_is_clea
     // Raising the quota is the other way to recover.
     drop(client);
     assert!(node.terminate().success());
-    let flags = ["--quota-backend-bytes", "1073741824"];
-    let node = Node::start_with(&dir.path().join("data"), &flags);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
-        .await
-        .expect("the node should accept connections");
+    let (_node, client) = start_in(dir.path(), 1 << 30).await;
     assert_no_space(client.kv().put(put("tiny", 1)).await);
     disarm(&client).await;
     client
@@ -210,8 +213,12 @@ async fn a_full_database_rejects_puts_until_space_is_freed_and_the_alarm_is_clea
 
 #[tokio::test]
 async fn disarming_the_alarm_of_a_full_database_only_raises_it_again() {
-    let (_dir, _node, client) = start(QUOTA).await;
+    let (dir, node, client) = start(QUOTA).await;
     fill(&client, "a").await;
+    // A flush shrinks the database a little, which can make room for a put. It does not free half of the quota.
+    drop(client);
+    assert!(node.terminate().success());
+    let (_node, client) = start_in(dir.path(), QUOTA / 2).await;
     disarm(&client).await;
     assert_eq!(alarms(&client).await, []);
     assert_no_space(client.kv().put(put("b", VALUE)).await);
