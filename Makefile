@@ -6,9 +6,8 @@
 #   make jepsen         fault injection on real clusters, as root: make jepsen MINUTES=3 NODES=3
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
 #   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in jepsen/kubernetes/go.mod
-#   make cluster        three members with real nodes on this machine, as root
+#   make cluster        a Kubernetes cluster on three members: real nodes as root, otherwise fake ones (KUBELET=real|kwok)
 #   make conformance    the conformance suite of Kubernetes on such a cluster; with faults: FAULTS=1
-#   make control-plane  the real kube-apiserver, controller manager and scheduler on three members
 #   make dist           an optimised, self-contained binary for servers; with profile-guided optimisation: PGO=1
 #   make bench          benchmarks: make bench WHAT="compare --members 3"; the list: make bench WHAT=--help
 #   make audit          security advisories and licences of dependencies; also: setup, test-build, doc, package, clean
@@ -42,17 +41,19 @@ else
 endif
 
 CLUSTER = $(SUDO:sudo=sudo -E) jepsen/cluster
+KUBELET = $(if $(SUDO),kwok,real)
 cluster: quick
+ifeq ($(KUBELET),kwok)
+	@$(INSTALL) kubernetes kubectl kwok
+	@jepsen/cluster/fake-nodes.sh
+else
 	@$(INSTALL) kubernetes kubectl nodes
 	@$(CLUSTER)/cluster.sh run
+endif
 
 conformance: quick
 	@$(INSTALL) kubernetes kubectl nodes conformance
 	@$(CLUSTER)/conformance.sh
-
-control-plane: quick
-	@$(INSTALL) kubernetes kubectl etcd
-	@jepsen/kubernetes/control-plane.sh
 
 lint: setup
 	cargo fmt --all --check

@@ -62,7 +62,7 @@ part_library() { tests --test library -- --ignored; }
 
 # Upstream kube-apiserver, kube-controller-manager and kube-scheduler.
 part_control-plane() {
-  .ci/tools.sh kubernetes clients
+  .ci/tools.sh kubernetes kwok clients
   tests --test api --test cluster -- --ignored control_plane
 }
 

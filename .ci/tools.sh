@@ -157,13 +157,21 @@ install_nodes() {
     go_build jepsen/kubernetes -o "$out/" k8s.io/kubernetes/test/images/{agnhost,nonewprivs} k8s.io/sample-apiserver
   }
   kubernetes nodes build
+  # The kubelets have self-signed certificates, as kubeadm leaves them.
+  metrics_server() {
+    go_build jepsen/metrics-server -o "$out/" tool
+    kubectl kustomize "$(go -C jepsen/metrics-server list -m -f '{{.Dir}}' sigs.k8s.io/metrics-server)/manifests/base" |
+      sed -E 's#image: .*#image: registry.k8s.io/metrics-server/metrics-server:local#; s#^( *- )--cert-dir.*#&\n\1--kubelet-insecure-tls#' >"$out/metrics-server.yaml"
+  }
+  install_kubectl
+  cached metrics-server "$(version jepsen/metrics-server sigs.k8s.io/metrics-server)" metrics_server
   images() {
     local debs=$out/.debs
     mkdir "$debs" && (cd "$debs" && apt-get download -qq busybox-static nginx && for deb in *.deb; do dpkg -x "$deb" .; done)
     python3 jepsen/cluster/images.py "$(go -C jepsen/kubernetes list -m -f '{{.Dir}}' k8s.io/kubernetes)" "$debs" "$out/images.tar"
     rm -r "$debs"
   }
-  cached images "$(digest jepsen/cluster/images.py jepsen/kubernetes/go.mod)" images
+  cached images "$(digest jepsen/cluster/images.py jepsen/{kubernetes,metrics-server}/go.mod)" images
 }
 
 # The tests are compiled without optimization, which is much faster.

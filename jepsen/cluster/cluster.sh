@@ -62,13 +62,14 @@ leader() {
     jq -er 'first(.[] | select(.Status.leader == .Status.header.member_id)) | .Endpoint | split(":")[1][-1:]'
 }
 
-[ "$(id -u)" = 0 ] || fail "A cluster with real nodes needs root. Without nodes: make control-plane"
+[ "$(id -u)" = 0 ] || fail "A cluster with real nodes needs root. With fake nodes: make cluster KUBELET=kwok"
 case ${1:-} in
   up | down | enter) "$@" ;;
   run)
     ! is_up || fail "A cluster is running. Remove it with: $0 down"
     trap 'echo "Removing the cluster." && down' EXIT
     up
+    enter kubectl apply -f "$tools/metrics-server.yaml" >/dev/null
     cat <<END
 
 In another terminal:
@@ -78,6 +79,7 @@ In another terminal:
   kubectl expose deployment web --port=80 && kubectl rollout status deployment web
   curl \$(kubectl get service web -o jsonpath={.spec.clusterIP})
   kubectl logs -l app=web
+  kubectl top nodes
 
 In a third one, kill the leader. The commands keep working, and the member restarts after ten seconds:
 

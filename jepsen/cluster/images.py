@@ -52,7 +52,7 @@ def image_names():
     names = {key: f"{registries[registry]}/{name}:{tag}" for key, registry, name, tag in rows}
     for name in run("kubeadm", "config", "images", "list", "--kubernetes-version", SOURCE.split("@")[-1]).split():
         names[name.split("/")[-1].split(":")[0]] = name
-    return names
+    return {**names, "metrics-server": "registry.k8s.io/metrics-server/metrics-server:local"}
 
 
 def write_tar(archive, files):
@@ -161,6 +161,7 @@ image("Nonewprivs", [layer({"/usr/bin/nnp": Setuid(read(shutil.which("nonewprivs
 image("APIServer", [layer(programs("sample-apiserver"))], Entrypoint=["sample-apiserver"])
 image("Etcd", [layer(programs("etcd", directory="/usr/local/bin"))])
 image("kube-proxy", [base, layer(programs("kube-proxy", "nft", directory="/usr/local/bin"))])
+image("metrics-server", [layer(programs("metrics-server"))], Entrypoint=["metrics-server"])
 image("coredns", [layer(programs("coredns"))], Entrypoint=["coredns"])
 
 with tarfile.open(OUTPUT, "w") as output:

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Starts a cluster, and checks workloads, Services, DNS and the streams to kubelets, before and after a leader is killed.
+# Starts a cluster, and checks workloads, Services, DNS, streams and metrics, before and after a leader is killed.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 cluster=$here/cluster.sh
@@ -7,6 +7,7 @@ kubectl() { "$cluster" enter kubectl "$@"; }
 
 "$cluster" up
 trap '"$cluster" down' EXIT
+kubectl apply -f "$tools/metrics-server.yaml"
 kubectl create deployment web --replicas=2 --image="$(cat "$dir/nginx-image")"
 kubectl expose deployment web --port=80
 kubectl rollout status deployment web --timeout=120s
@@ -27,6 +28,8 @@ check_all() {
   check "logs" "GET /" kubectl logs "$pod"
   check "the proxy of a Service" Welcome kubectl get --raw /api/v1/namespaces/default/services/web/proxy/
   check "the proxy of a node" ok kubectl get --raw /api/v1/nodes/node1/proxy/healthz
+  check "the metrics of nodes" "node2 .*[0-9]Mi" kubectl top nodes
+  check "the metrics of pods" "$pod .*[0-9]Mi" kubectl top pods
 }
 
 check_all

@@ -12,6 +12,8 @@ use holdfast_testkit::{Cluster, NAMES, Signal, eventually, eventually_async};
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
 
+const HOLDFAST: &str = env!("CARGO_BIN_EXE_holdfast-tested");
+
 /// A running child process. Its output is printed if the test fails.
 struct Process {
     child: Child,
@@ -163,55 +165,96 @@ async fn kube_apiservers_storage_package_loses_nothing_while_members_are_killed(
     check.assert_exits_successfully();
 }
 
+/// The cluster of `make cluster KUBELET=kwok`.
+struct FakeNodes {
+    process: Process,
+    dir: TempDir,
+    base_port: u16,
+    kubeconfig: PathBuf,
+}
+
+impl FakeNodes {
+    fn start(server: &str, kubeconfig: &str) -> Self {
+        let dir = TempDir::new().unwrap();
+        let base_port = holdfast_testkit::free_base_port();
+        let tools = holdfast_testkit::tools().join("bin");
+        let path = std::env::var("PATH").unwrap();
+        let script =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/cluster/fake-nodes.sh");
+        let mut process = Process::start(
+            Command::new(script)
+                .env("PATH", format!("{}:{path}", tools.display()))
+                .env("SERVER", server)
+                .env("CLUSTER_DIR", dir.path())
+                .env("BASE_PORT", base_port.to_string())
+                // The members do not use the end of their port range.
+                .env("API_PORT", (base_port + 29).to_string())
+                .env("BINARY", HOLDFAST),
+            dir.path().join("cluster.log"),
+        );
+        process.wait_for("Ctrl-C ends everything");
+        Self {
+            process,
+            kubeconfig: dir.path().join(kubeconfig),
+            dir,
+            base_port,
+        }
+    }
+
+    fn kubectl(&self, line: &str) {
+        let mut command = Command::new(holdfast_testkit::tool("kubectl"));
+        command.arg("--kubeconfig").arg(&self.kubeconfig);
+        run(command.args(line.split(' ')));
+    }
+
+    fn kill(&self, member: &str) {
+        let lock = self.dir.path().join(member).join("member/lock");
+        let pid = std::fs::read_to_string(lock).unwrap();
+        let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
+        kill_process(pid, Signal::KILL).unwrap();
+    }
+
+    fn stop(self) {
+        kill_process(Pid::from_child(&self.process.child), Signal::TERM).unwrap();
+        self.process.assert_exits_successfully();
+    }
+}
+
+#[test]
+#[ignore = "make test-long PARTS=control-plane"]
+fn a_control_plane_starts_pods_on_fake_nodes_without_one_member() {
+    let cluster = FakeNodes::start("holdfast", "n1/admin.kubeconfig");
+    cluster.kill("n2");
+    cluster.kubectl("get namespaces");
+    cluster.kubectl("create deployment web --image=web --replicas=3");
+    cluster.kubectl("rollout status deployment/web --timeout=120s");
+    cluster.stop();
+}
+
 #[tokio::test]
 #[ignore = "make test-long PARTS=control-plane"]
 async fn a_control_plane_loses_nothing_while_members_are_killed() {
-    let holdfast = env!("CARGO_BIN_EXE_holdfast-tested");
-    let dir = TempDir::new().unwrap();
-    let base_port = holdfast_testkit::free_base_port();
-    let tools = holdfast_testkit::tools().join("bin");
-    let path = std::env::var("PATH").unwrap();
-    let script =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/kubernetes/control-plane.sh");
-    let mut control_plane = Process::start(
-        Command::new(script)
-            .env("PATH", format!("{}:{path}", tools.display()))
-            .env("FOLDER", dir.path())
-            .env("BASE_PORT", base_port.to_string())
-            // The members do not use the end of their port range.
-            .env("API_PORT", (base_port + 29).to_string())
-            .env("BINARY", holdfast),
-        dir.path().join("control-plane.log"),
-    );
-    control_plane.wait_for("Ctrl-C ends everything");
-    let config = dir.path().join("admin.kubeconfig");
-    let kubectl = |line: &str| {
-        let mut command = Command::new(tools.join("kubectl"));
-        command.arg("--kubeconfig").arg(&config);
-        run(command.args(line.split(' ')));
-    };
-    kubectl("create deployment web --image=web --replicas=3");
+    let cluster = FakeNodes::start("kube-apiserver", "admin.kubeconfig");
+    let (dir, base_port) = (cluster.dir.path(), cluster.base_port);
+    cluster.kubectl("create deployment web --image=web --replicas=3");
 
     let endpoints = [0, 10, 20].map(|offset| format!("https://127.0.0.1:{}", base_port + offset));
-    let members = clients(&dir.path().join("pki"), &endpoints).await;
-    let variables = [("KUBECONFIG", config.display().to_string())];
-    let check = Process::check("TestChangesThroughServer", dir.path(), &variables);
+    let members = clients(&dir.join("pki"), &endpoints).await;
+    let variables = [("KUBECONFIG", cluster.kubeconfig.display().to_string())];
+    let check = Process::check("TestChangesThroughServer", dir, &variables);
     wait_for_progress(&members[0]).await;
     for (index, name) in ["n1", "n2", "n3"].into_iter().enumerate() {
-        let pid = std::fs::read_to_string(dir.path().join(name).join("member/lock")).unwrap();
-        let pid = Pid::from_raw(pid.trim().parse().unwrap()).unwrap();
-        kill_process(pid, Signal::KILL).unwrap();
+        cluster.kill(name);
         wait_for_progress(&members[(index + 1) % members.len()]).await;
-        let mut restart = Command::new(holdfast);
+        let mut restart = Command::new(HOLDFAST);
         restart.args(["dev", "restart", name, "--data-dir"]);
-        run(restart.arg(dir.path()));
+        run(restart.arg(dir));
         wait_for_progress(&members[index]).await;
     }
     check.assert_exits_successfully();
 
     // The controllers still work too.
-    kubectl("scale deployment/web --replicas=5");
-    kubectl("wait deployment/web --for=jsonpath={.status.replicas}=5 --timeout=60s");
-    kill_process(Pid::from_child(&control_plane.child), Signal::TERM).unwrap();
-    control_plane.assert_exits_successfully();
+    cluster.kubectl("scale deployment/web --replicas=5");
+    cluster.kubectl("rollout status deployment/web --timeout=120s");
+    cluster.stop();
 }
