@@ -4,18 +4,20 @@
 //! is never forwarded.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use holdfast_machinery::aggregation::RemoteApi;
+use holdfast_machinery::aggregation::{RemoteApi, is_builtin};
 use holdfast_machinery::auth::{MASTERS_GROUP, UserInfo};
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{Reason, Status};
-use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
+use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_machinery::scheme::schema::Models;
+use holdfast_machinery::serializer::decode::{MediaType, decode};
 use holdfast_net::body::Body;
 use holdfast_net::http_client::HttpClient;
 use holdfast_net::tls::{Identity, Settings, Tls};
@@ -39,26 +41,13 @@ const MAX_PENDING_REQUESTS: usize = 1024;
 
 /// The limits of a request that this server makes on its own behalf.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-const MAX_RESPONSE_BYTES: usize = 32 << 20;
+const MAX_RESPONSE_BYTES: usize = 8 << 20;
 
 /// What is escaped when the key of a user's extra attribute becomes part of a header name.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 pub(crate) fn api_services() -> &'static Arc<ApiResource> {
     meta::builtin("apiregistration.k8s.io", "v1", "apiservices")
-}
-
-pub(crate) fn is_builtin(group: &str) -> bool {
-    static GROUPS: LazyLock<Vec<&str>> = LazyLock::new(|| {
-        let mut groups: Vec<_> = Scheme::builtin()
-            .all()
-            .iter()
-            .map(|resource| &*resource.group)
-            .collect();
-        groups.dedup();
-        groups
-    });
-    GROUPS.contains(&group)
 }
 
 /// The backends, by the names of their APIServices.
@@ -314,7 +303,9 @@ impl Backend {
             let body = body
                 .map_err(|error| self.unavailable(&error.to_string()))?
                 .to_bytes();
-            let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+            // The decoder of requests limits the number of maps and lists, and so the memory of the result.
+            let body = decode(MediaType::Json, &body, Models::builtin(), None)
+                .map_or(Value::Null, |decoded| decoded.value);
             let reason = match parts.status {
                 code if code.is_success() && body.is_object() => return Ok(body),
                 // Without a name, it is the resource that the server does not know, and not the object.

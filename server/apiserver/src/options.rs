@@ -236,8 +236,9 @@ impl ServiceCidr {
         1 << (32 - self.prefix_len)
     }
 
+    /// Returns false for the network address and the broadcast address.
     pub(crate) fn contains(self, address: Ipv4Addr) -> bool {
-        (1..self.size()).contains(&u32::from(address).wrapping_sub(self.base))
+        (1..self.size() - 1).contains(&u32::from(address).wrapping_sub(self.base))
     }
 }
 

@@ -1,12 +1,14 @@
 //! Merges the APIs of extension API servers into the discovery and OpenAPI documents.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use serde::Deserialize as _;
 
 use crate::json::{Value, json};
 use crate::meta::version::VersionPriority;
-use crate::scheme::api_resource::ApiResource;
+use crate::scheme::api_resource::{ApiResource, Scheme};
 
 /// The verbs that a resource needs for garbage collection and namespace deletion.
 const COLLECTABLE_VERBS: [&str; 4] = ["delete", "get", "list", "watch"];
@@ -141,11 +143,30 @@ impl RemoteApi {
                 if (section != "paths" || name.starts_with(&prefix))
                     && document[section].get(name.as_str()).is_none()
                 {
-                    document[section][name] = value.clone();
+                    document[section][name] = without_builtin_kinds(value);
                 }
             }
         }
     }
+}
+
+/// Returns a definition that does not claim to be the schema of a kind in a built-in group.
+fn without_builtin_kinds(definition: &Value) -> Value {
+    let mut definition = definition.clone();
+    let kinds = definition.get_mut("x-kubernetes-group-version-kind");
+    if let Some(kinds) = kinds.and_then(Value::as_array_mut) {
+        kinds.retain(|kind| !is_builtin(kind["group"].text()));
+    }
+    definition
+}
+
+/// Returns whether a group is built in. Such a group is never forwarded.
+pub fn is_builtin(group: &str) -> bool {
+    static GROUPS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+        let resources = Scheme::builtin().all().iter();
+        resources.map(|resource| &*resource.group).collect()
+    });
+    GROUPS.contains(group)
 }
 
 /// Returns whether an extension API server serves the resource.

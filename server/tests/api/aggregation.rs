@@ -35,7 +35,10 @@ fn respond(things: &Things, request: &Received) -> Reply {
             { "name": "things/status", "kind": "Thing", "namespaced": true, "verbs": ["get"] },
         ] }),
         (_, "/openapi/v2") => {
-            json!({ "paths": { "/apis/example.com/v1/things": {}, "/version/other": {} }, "definitions": { "Thing": { "type": "object" } } })
+            let kinds = json!([{ "group": "", "kind": "Secret" }, { "group": "example.com", "kind": "Thing" }]);
+            let definitions =
+                json!({ "Thing": { "type": "object", "x-kubernetes-group-version-kind": kinds } });
+            json!({ "paths": { "/apis/example.com/v1/things": {}, "/version/other": {} }, "definitions": definitions })
         }
         (_, "/openapi/v3") => {
             json!({ "paths": { "apis/example.com/v1": { "serverRelativeURL": "/openapi/v3/apis/example.com/v1?hash=AB" } } })
@@ -45,6 +48,11 @@ fn respond(things: &Things, request: &Received) -> Reply {
             return Reply::Complete(307, "location: https://192.0.2.1/\r\n", String::new());
         }
         _ if path.ends_with("/hang") => return Reply::Hang,
+        _ if path.contains("/namespaces/endless/") => {
+            let thing = json!({ "metadata": { "name": "a", "finalizers": ["a".repeat(4 << 20)] } });
+            json!({ "metadata": { "continue": "more" }, "items": [thing] })
+        }
+        _ if path.contains("/namespaces/nested/") => json!({ "items": vec![json!({}); 300_000] }),
         ("GET", _) if path.ends_with("/things") => {
             let listed = things
                 .iter()
@@ -172,6 +180,34 @@ fn a_request_is_authorized_and_forwarded_with_the_identity_of_its_user() {
 }
 
 #[test]
+fn the_server_reads_the_path_and_the_query_as_they_were_authorized() {
+    let (api, backend, _) = start();
+    for path in [
+        "default%2Fothers%2Fa",
+        "default/things/a%2fexec",
+        "default/things/a/b/%2e%2e/c",
+    ] {
+        api.send(&get(format!("{GROUP}/namespaces/{path}"))).ok(400);
+    }
+    api.read(&format!(
+        "{GROUP}/things?fieldSelector=metadata.name=a,b!=;%zz"
+    ));
+    let encoded = "?fieldSelector=metadata.name%3Da%2Cb%21%3D%3B%25zz";
+    assert_eq!(backend.received(encoded).len(), 1);
+}
+
+#[test]
+fn the_controllers_read_no_endless_or_huge_lists() {
+    let (api, _backend, _) = start();
+    for (name, message) in [("endless", "are too many"), ("nested", "bad response")] {
+        let path = format!("{NAMESPACES}/{name}");
+        api.namespace(name);
+        api.send(&delete(&path)).ok(200);
+        api.wait(&path, |namespace| namespace.text().contains(message));
+    }
+}
+
+#[test]
 fn discovery_and_openapi_include_the_extension_server_until_its_apiservice_is_deleted() {
     let (api, _backend, _) = start();
     let version = api.discovered_version();
@@ -190,6 +226,10 @@ fn discovery_and_openapi_include_the_extension_server_until_its_apiservice_is_de
             && v2["definitions"]["Thing"].is_object()
     );
     assert!(v2["paths"]["/version/other"].is_null());
+    assert_eq!(
+        v2["definitions"]["Thing"]["x-kubernetes-group-version-kind"],
+        json!([{ "group": "example.com", "kind": "Thing" }])
+    );
     let url = api.read("/openapi/v3")["paths"]["apis/example.com/v1"]["serverRelativeURL"].take();
     assert_eq!(api.read(url.as_str().unwrap())["openapi"], "remote");
     api.send(&delete(format!("{SERVICES}/v1.example.com")))

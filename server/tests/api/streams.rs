@@ -2,6 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_testkit::eventually;
 use serde_json::{Value, json};
 
@@ -105,6 +107,7 @@ fn a_log_is_read_from_the_kubelet_with_validated_options() {
     );
     log("previous=true").assert_error(400, "BadRequest", "none");
     log("container=../x").assert_error(400, "BadRequest", "container ../x is not valid for pod a");
+    log("sinceTime=now").assert_error_contains(400, "BadRequest", "RFC 3339");
     log("limitBytes=0").assert_error_contains(422, "Invalid", "limitBytes: Invalid value: 0");
     api.send(&get(format!("{PODS}/b/log"))).ok(404);
 }
@@ -208,6 +211,27 @@ fn exec_needs_the_permission_to_create_and_sends_no_credentials_to_the_kubelet()
         request.header("sec-websocket-protocol"),
         ["v5.channel.k8s.io"]
     );
+}
+
+#[test]
+fn a_websocket_may_have_its_token_in_a_subprotocol() {
+    let (api, _kubelet) = start(|_| text(200, "line\n"), &[]);
+    let token = URL_SAFE_NO_PAD.encode(api.account("user"));
+    let open = |token: &str| {
+        let protocols = format!("base64url.bearer.authorization.k8s.io.{token}, binary.k8s.io");
+        api.send(
+            &upgrade(get(format!("{PODS}/a/log")), "websocket")
+                .header("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")
+                .header("sec-websocket-protocol", &protocols),
+        )
+    };
+    open("!").ok(401);
+    open(&token).assert_error_contains(403, "Forbidden", "system:serviceaccount:default:user");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("user", "cluster-admin"),
+    );
+    assert_eq!(open(&token).status, 101);
 }
 
 #[test]
@@ -387,6 +411,8 @@ fn nodes_pods_and_services_are_proxied() {
             .text(),
         "GET /healthz?a=b  true"
     );
+    api.send(&get(format!("{PODS}/a:{port:0100}/proxy/")))
+        .ok(400);
     let proxy = format!("{PODS}/a:{port}/proxy");
     assert_eq!(
         api.send(&post_raw(format!("{proxy}/a%2Fb/"), "body"))

@@ -33,6 +33,7 @@ use self::preconditions::{AuthContext, AuthPreconditions};
 use self::serviceaccount::ServiceAccountAuthenticator;
 use self::x509::certificate_user;
 use crate::options::{AuthOptions, AuthorizationMode, load_file};
+use crate::proxy::websocket;
 use crate::storage::client::StorageClient;
 use crate::webhook::{Webhook, load_webhook};
 
@@ -213,7 +214,8 @@ impl Authenticator {
                 None => errors.push("the certificate has expired, or cannot be read".to_owned()),
             }
         }
-        if let Some(token) = bearer_token(headers) {
+        let websocket_token = websocket::bearer_token(headers);
+        if let Some(token) = bearer_token(headers).or(websocket_token.as_deref()) {
             match self.authenticate_token(token, &options.audiences).await {
                 Ok(authenticated) => {
                     return accept(&authenticated.user, authenticated.preconditions.clone());

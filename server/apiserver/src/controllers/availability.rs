@@ -24,6 +24,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// OpenAPI documents are fetched at this interval, and whenever the resources change.
 const OPENAPI_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The most resources and subresources in one group version.
+const MAX_RESOURCES: usize = 1000;
+
 /// The reason and the message of a failed check.
 type Failure = (&'static str, String);
 
@@ -126,7 +129,12 @@ async fn check(registry: &Registry, backend: &Backend) -> Result<Value, Failure>
             ),
         )
     })?;
-    Ok(list["resources"].items().iter().cloned().collect())
+    let resources = list["resources"].items();
+    if resources.len() > MAX_RESOURCES {
+        let message = format!("{title} lists more than {MAX_RESOURCES} resources");
+        return Err(("FailedDiscoveryCheck", message));
+    }
+    Ok(resources.iter().cloned().collect())
 }
 
 /// A server need not publish these documents. If it fails to, the previous ones remain.

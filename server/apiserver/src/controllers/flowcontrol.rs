@@ -1,7 +1,5 @@
 //! Creates the built-in FlowSchemas and PriorityLevelConfigurations, and reports schemas whose level is missing.
 
-use std::sync::LazyLock;
-
 use futures_util::future::try_join_all;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
@@ -10,13 +8,9 @@ use super::endpoint_reconciler::create_or_update;
 use super::garbagecollector::update_object;
 use crate::meta;
 use crate::registry::Registry;
+use crate::registry::flowcontrol::BUILTIN;
 
 const GROUP: &str = "flowcontrol.apiserver.k8s.io";
-
-static BUILTIN: LazyLock<Vec<Value>> = LazyLock::new(|| {
-    serde_saphyr::from_str(include_str!("flowcontrol.yaml"))
-        .expect("the embedded flowcontrol.yaml is valid")
-});
 
 /// Creates the missing objects. Those that exist are left as they are.
 pub(super) async fn sync(registry: &Registry) -> Result<(), Status> {

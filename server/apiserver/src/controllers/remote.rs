@@ -1,7 +1,7 @@
 //! Gives the garbage collector and the namespace controller access to the objects of extension API servers. Those are
 //! polled, and listed again before a namespace or an owner is finalized.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,11 +15,16 @@ use tokio::time::Instant;
 
 use super::graph::{Graph, Metadata, PartialObject, Task};
 use crate::registry::Registry;
+use crate::storage::codec;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The page size of lists.
-const PAGE_SIZE: usize = 500;
+const PAGE_SIZE: usize = 200;
+
+/// The limits for listing all objects of one group version. The bytes are those of their metadata.
+const MAX_LIST_BYTES: usize = 64 << 20;
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What is escaped in a segment of a path.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
@@ -94,27 +99,45 @@ pub(super) fn to_partial(resource: &ApiResource, object: &Value) -> Result<Parti
     })
 }
 
-/// Lists the objects of a resource in a namespace, or in all of them.
-async fn list(
-    registry: &Registry,
-    resource: &ApiResource,
-    namespace: &str,
-) -> Result<Vec<PartialObject>, Status> {
-    let (mut objects, mut token) = (Vec::new(), String::new());
-    loop {
-        let path = format!(
-            "{}?limit={PAGE_SIZE}&continue={}",
-            path(resource, namespace, ""),
-            utf8_percent_encode(&token, ESCAPED)
-        );
-        let page = send(registry, resource, Method::GET, &path, &Value::Null).await?;
-        for item in page["items"].items() {
-            objects.push(to_partial(resource, item)?);
+/// Lists remote objects within limits, so that one server can neither exhaust the memory nor stall the controllers.
+#[derive(Default)]
+struct Lister {
+    /// The bytes so far and the start time, by group version.
+    usage: HashMap<String, (usize, Instant)>,
+}
+
+impl Lister {
+    /// Lists the objects of a resource in a namespace, or in all of them.
+    async fn list(
+        &mut self,
+        registry: &Registry,
+        resource: &ApiResource,
+        namespace: &str,
+    ) -> Result<Vec<PartialObject>, Status> {
+        let api_version = resource.api_version();
+        let usage = self.usage.entry(api_version.clone());
+        let (bytes, start) = usage.or_insert_with(|| (0, Instant::now()));
+        let (mut objects, mut token) = (Vec::new(), String::new());
+        while *bytes < MAX_LIST_BYTES && start.elapsed() < LIST_TIMEOUT {
+            let path = format!(
+                "{}?limit={PAGE_SIZE}&continue={}",
+                path(resource, namespace, ""),
+                utf8_percent_encode(&token, ESCAPED)
+            );
+            let page = send(registry, resource, Method::GET, &path, &Value::Null).await?;
+            for item in page["items"].items() {
+                *bytes += size_of::<PartialObject>() + codec::to_json(&item["metadata"]).len();
+                objects.push(to_partial(resource, item)?);
+            }
+            match page["metadata"]["continue"].text() {
+                "" => return Ok(objects),
+                next => next.clone_into(&mut token),
+            }
         }
-        match page["metadata"]["continue"].text() {
-            next if next.is_empty() || next == token => return Ok(objects),
-            next => next.clone_into(&mut token),
-        }
+        Err(Status::new(
+            Reason::ServiceUnavailable,
+            format!("the objects of {api_version} are too many, or take too long to list"),
+        ))
     }
 }
 
@@ -124,13 +147,14 @@ pub(super) async fn any(
     namespace: &str,
     matches: impl Fn(&Metadata) -> bool,
 ) -> Result<bool, Status> {
-    let resource_set = registry.resource_sets.current();
+    let (resource_set, mut lister) = (registry.resource_sets.current(), Lister::default());
     for resource in resource_set
         .remote_resources
         .iter()
         .filter(|resource| resource.namespaced || namespace.is_empty())
     {
-        if list(registry, resource, namespace)
+        if lister
+            .list(registry, resource, namespace)
             .await?
             .iter()
             .any(|object| matches(&object.metadata))
@@ -174,12 +198,12 @@ impl Poller {
         {
             return;
         }
-        let mut old = std::mem::take(&mut self.known);
+        let (mut old, mut lister) = (std::mem::take(&mut self.known), Lister::default());
         for resource in &registry.resource_sets.current().remote_resources {
             let index = old
                 .iter()
                 .position(|(other, _)| other.prefix == resource.prefix);
-            let Ok(objects) = list(registry, resource, "").await else {
+            let Ok(objects) = lister.list(registry, resource, "").await else {
                 self.known.extend(index.map(|index| old.swap_remove(index)));
                 continue;
             };

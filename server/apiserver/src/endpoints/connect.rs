@@ -15,6 +15,7 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_net::body::Body;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
+use percent_encoding::percent_decode_str;
 
 use super::Handler;
 use super::filters::RequestContext;
@@ -24,7 +25,8 @@ use crate::error::method_not_allowed;
 use crate::proxy::{self, rewrite, websocket};
 use crate::registry::core::location::connect_options;
 use crate::request::Request;
-use crate::request::path::Target;
+use crate::request::info::RequestInfo;
+use crate::request::path::{Path, Query, Target};
 use crate::request::recorder::Recorder;
 use crate::response;
 
@@ -101,6 +103,7 @@ impl Handler {
         auth: &AuthContext,
         backend: &Backend,
     ) -> Result<Response<Body>, Status> {
+        let path = aggregated_path(&context.info)?;
         backend.check_available()?;
         let permit = self
             .flow_control
@@ -109,11 +112,10 @@ impl Handler {
         auth.revalidate(&self.storage).await?;
         context.is_forwarded = true;
         let (info, headers) = (&context.info, self.forwarded_headers(context));
-        let path = info.uri.path_and_query().map_or("/", |path| path.as_str());
         let response = backend.forward(
             &self.storage,
             &auth.user,
-            (&info.method, path),
+            (&info.method, &path),
             headers,
             body,
         );
@@ -279,6 +281,30 @@ impl Handler {
         headers.insert(response::AUDIT_ID.clone(), context.info.id.clone());
         headers
     }
+}
+
+/// Returns the path and the query for an extension API server, which must read them as they were authorized. Go decodes a
+/// path before it splits it, and drops a parameter that has a semicolon or a bad escape.
+fn aggregated_path(info: &RequestInfo) -> Result<String, Status> {
+    let path = info.uri.path();
+    let has_escaped_slash = matches!(&info.path, Path::Resource(target)
+        if [&target.namespace, &target.plural, &target.name, &target.subresource]
+            .iter()
+            .any(|segment| segment.contains('/')));
+    let decoded = percent_decode_str(path).decode_utf8_lossy();
+    if has_escaped_slash
+        || decoded
+            .split('/')
+            .any(|segment| matches!(segment, "." | ".."))
+    {
+        return Err(Status::bad_request(
+            "a segment of the path may not be '.' or '..', or contain '/'",
+        ));
+    }
+    Ok(match info.uri.query() {
+        Some(query) => format!("{path}?{}", Query::parse(Some(query)).encode()),
+        None => path.to_owned(),
+    })
 }
 
 /// Splits a path after its segment `proxy`.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
+use holdfast_machinery::aggregation;
 use holdfast_machinery::auth::MASTERS_GROUP;
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
@@ -17,7 +18,7 @@ use tokio::runtime::Handle;
 
 use super::filters::RequestContext;
 use super::{Handler, connect};
-use crate::aggregator::{self, Backend};
+use crate::aggregator::Backend;
 use crate::authentication::preconditions::AuthContext;
 use crate::discovery::{ResourceSet, documents};
 use crate::error::{method_not_allowed, path_not_found};
@@ -171,7 +172,7 @@ impl Handler {
     /// Returns the extension API server that serves a path.
     async fn find_backend(&self, path: &Path) -> Option<Arc<Backend>> {
         let (group, version) = path.group_version()?;
-        if aggregator::is_builtin(group) {
+        if aggregation::is_builtin(group) {
             return None;
         }
         let aggregator = &self.registry.aggregator;

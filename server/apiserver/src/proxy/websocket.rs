@@ -1,7 +1,7 @@
 //! Sends a response body as WebSocket messages, which is how clients in browsers read logs.
 
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use futures_util::{SinkExt as _, StreamExt as _};
 use holdfast_machinery::meta::status::Status;
@@ -28,6 +28,20 @@ pub(crate) fn is_requested(headers: &HeaderMap) -> bool {
         && headers[header::UPGRADE]
             .as_bytes()
             .eq_ignore_ascii_case(b"websocket")
+}
+
+/// Returns the token among the subprotocols. A browser cannot set other headers on a WebSocket.
+pub(crate) fn bearer_token(headers: &HeaderMap) -> Option<String> {
+    let encoded = super::elements(headers, header::SEC_WEBSOCKET_PROTOCOL)
+        .find_map(|protocol| protocol.strip_prefix(super::BEARER_PROTOCOL))
+        .filter(|_| is_requested(headers))?;
+    // A token that cannot be decoded is invalid, not missing.
+    let token = URL_SAFE_NO_PAD.decode(encoded).ok();
+    Some(
+        token
+            .and_then(|token| String::from_utf8(token).ok())
+            .unwrap_or_else(|| "?".to_owned()),
+    )
 }
 
 /// Accepts the WebSocket of a request, and sends `body` over it.

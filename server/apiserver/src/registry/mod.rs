@@ -11,7 +11,9 @@ pub(crate) mod authorization;
 pub(crate) mod batch;
 pub(crate) mod certificates;
 pub(crate) mod core;
+pub(crate) mod flowcontrol;
 pub(crate) mod generic;
+pub(crate) mod networking;
 pub(crate) mod resource;
 pub(crate) mod review;
 
@@ -36,7 +38,9 @@ use self::core::replicationcontroller::ReplicationControllerStrategy;
 use self::core::resourcequota::ResourceQuotaStrategy;
 use self::core::secret::SecretStrategy;
 use self::core::service::ServiceStrategy;
+use self::flowcontrol::FlowControlStrategy;
 use self::generic::strategy::{DefaultStrategy, Strategy};
+use self::networking::ipaddress::IpAddressStrategy;
 use self::resource::resourceclaim::ResourceClaimStrategy;
 use self::resource::resourceclaimtemplate::ResourceClaimTemplateStrategy;
 use crate::admission::Admission;
@@ -90,6 +94,8 @@ pub(crate) fn strategy_for(resource: &ApiResource) -> &'static dyn Strategy {
         ("apps", "Deployment") => &DeploymentStrategy,
         ("batch", "Job") => &JobStrategy,
         ("certificates.k8s.io", "CertificateSigningRequest") => &CertificateSigningRequestStrategy,
+        ("flowcontrol.apiserver.k8s.io", _) => &FlowControlStrategy,
+        ("networking.k8s.io", "IPAddress") => &IpAddressStrategy,
         ("resource.k8s.io", "ResourceClaim") => &ResourceClaimStrategy,
         ("resource.k8s.io", "ResourceClaimTemplate") => &ResourceClaimTemplateStrategy,
         _ => &DefaultStrategy,

@@ -165,6 +165,12 @@ impl Query {
         Self(pairs.into_owned().collect())
     }
 
+    pub(crate) fn encode(&self) -> String {
+        form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(&self.0)
+            .finish()
+    }
+
     /// Returns the first value of a parameter; empty if it is missing.
     pub fn get(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(item, _)| item == name);

@@ -276,6 +276,11 @@ fn a_service_cidr_extends_the_range_of_cluster_ips() {
         &json!({ "metadata": { "name": "more" }, "spec": { "cidrs": ["10.1.0.0/24"] } }),
     );
     api.create(services, &service("10.1.0.9"));
+    api.send(&post(services, &service("10.1.0.255"))).ok(422);
+    api.send(&crate::http_client::delete(
+        "/apis/networking.k8s.io/v1/ipaddresses/10.1.0.9",
+    ))
+    .assert_error_contains(403, "Forbidden", "is the cluster IP of the Service");
     assert!(
         api.create(services, &service(""))["spec"]["clusterIP"]
             .as_str()

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{RBAC, binding};
 use crate::harness::{Api, CONFIG_MAPS, config_map};
-use crate::http_client::{get, post};
+use crate::http_client::{MERGE, get, patch, post};
 
 #[test]
 fn a_flood_fills_only_the_queue_of_its_own_user() {
@@ -118,4 +118,33 @@ fn a_flow_schema_assigns_requests_to_a_priority_level() {
     let builtin = format!("{group}/flowschemas/catch-all");
     api.send(&crate::http_client::delete(&builtin)).ok(200);
     api.wait_for(&builtin);
+}
+
+#[test]
+fn the_mandatory_flow_control_objects_have_a_fixed_spec() {
+    let api = Api::start();
+    for (object, spec, code) in [
+        (
+            "flowschemas/exempt",
+            json!({ "matchingPrecedence": 9 }),
+            422,
+        ),
+        ("flowschemas/catch-all", json!({ "rules": null }), 422),
+        ("flowschemas/global-default", json!({ "rules": null }), 200),
+        (
+            "prioritylevelconfigurations/catch-all",
+            json!({ "limited": { "nominalConcurrencyShares": 0 } }),
+            422,
+        ),
+        (
+            "prioritylevelconfigurations/exempt",
+            json!({ "exempt": { "lendablePercent": 5 } }),
+            200,
+        ),
+    ] {
+        let path = format!("/apis/flowcontrol.apiserver.k8s.io/v1/{object}");
+        api.wait_for(&path);
+        api.send(&patch(MERGE, &path, json!({ "spec": spec }).to_string()))
+            .ok(code);
+    }
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{ErrorType, FieldError, Reason, Status};
+use holdfast_machinery::printers::parse_timestamp;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use crate::meta;
@@ -13,6 +14,8 @@ use crate::request::path::{Query, Target};
 
 /// The port of a kubelet whose node does not report one.
 const DEFAULT_KUBELET_PORT: i64 = 10250;
+
+const MAX_PORT_NAME_LENGTH: usize = 63;
 
 /// The streams of `exec` and `attach`, as options and as parameters of the kubelet.
 const STREAMS: [(&str, &str); 4] = [
@@ -147,7 +150,9 @@ impl Registry {
             [scheme @ ("http" | "https"), name, port] => (scheme, name, port),
             _ => return Err(invalid()),
         };
+        // The port is repeated in every link of a rewritten page.
         if name.is_empty()
+            || port.len() > MAX_PORT_NAME_LENGTH
             || target.plural != "services" && !port.is_empty() && port.parse::<u16>().is_err()
         {
             return Err(invalid());
@@ -361,6 +366,8 @@ fn log_parameters(pod: &str, query: &Query) -> Result<String, Status> {
         }
     }
     if !query.get("sinceTime").is_empty() {
+        parse_timestamp(query.get("sinceTime"))
+            .ok_or_else(|| Status::bad_request("sinceTime must be an RFC 3339 timestamp"))?;
         parameters.append_pair("sinceTime", query.get("sinceTime"));
         let detail = "at most one of `sinceTime` or `sinceSeconds` may be specified";
         errors.extend(

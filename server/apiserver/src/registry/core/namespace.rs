@@ -43,7 +43,12 @@ impl Strategy for NamespaceStrategy {
         }
     }
 
-    fn validate_delete(&self, resource: &ApiResource, object: &Value) -> Result<(), Status> {
+    fn validate_delete(
+        &self,
+        _registry: &Registry,
+        resource: &ApiResource,
+        object: &Value,
+    ) -> Result<(), Status> {
         let name = meta::field(object, "name");
         if IMMORTAL_NAMESPACES.contains(&name) {
             let object_ref = meta::object_ref(resource, name);

@@ -212,6 +212,7 @@ impl Registry {
             .authorize_write(request, Some(&old.value), None, txn)
             .await?;
         check_preconditions(&request.resource, &old.value, delete_options)?;
+        strategy_for(&request.resource).validate_delete(self, &request.resource, &old.value)?;
         if delete_options.is_eviction {
             charge_disruption_budget(self, &old.value, txn)?;
         } else {
@@ -267,7 +268,7 @@ fn check_preconditions(
             return Err(Status::conflict(object_ref, &message));
         }
     }
-    strategy_for(resource).validate_delete(resource, object)
+    Ok(())
 }
 
 /// Returns the object with its deletion timestamp and finalizers, or `None` if it can be removed immediately.

@@ -98,7 +98,12 @@ pub(crate) trait Strategy: Sync {
     }
 
     /// Fails if the object may not be deleted.
-    fn validate_delete(&self, _resource: &ApiResource, _object: &Value) -> Result<(), Status> {
+    fn validate_delete(
+        &self,
+        _api: &Registry,
+        _resource: &ApiResource,
+        _object: &Value,
+    ) -> Result<(), Status> {
         Ok(())
     }
 
