@@ -307,11 +307,12 @@ impl Hub {
         if sets.is_empty() {
             return;
         }
-        let has_streams = self.shared.stats.streams.load(Ordering::Relaxed) > 0;
         let mut inbox = self.shared.inbox.lock();
         if inbox.is_closed {
             return;
         }
+        // Read under the lock: a stream that is not counted yet then wakes the worker after these sets were added.
+        let has_streams = self.shared.stats.streams.load(Ordering::Relaxed) > 0;
         let was_empty = inbox.published.is_empty();
         inbox.bytes += sets.iter().map(|set| ring::size_of_set(set)).sum::<usize>();
         // Without streams, the ring can be filled later, which saves a wake-up per put.
@@ -593,5 +594,43 @@ impl BackgroundWorker for HubWorker {
             || inbox.jumped > 0
             || !inbox.published.is_empty()
             || self.core.has_work(self.clock.now())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_state::StateMachine;
+    use holdfast_state::engine::memory::MemoryEngine;
+
+    use super::*;
+    use crate::runtime::SystemClock;
+
+    #[test]
+    fn a_stream_that_opens_during_a_publish_does_not_lose_the_wake_up() {
+        let engine = Arc::new(MemoryEngine::new());
+        let machine = StateMachine::open(engine, holdfast_state::Options::default()).unwrap();
+        let clock = Arc::new(SystemClock::default());
+        let (hub, ..) = Hub::new(
+            machine.reader(),
+            Identity::default(),
+            Options::default(),
+            clock,
+        );
+        let set = ChangeSet {
+            revision: 2,
+            changes: Vec::new(),
+        };
+        std::thread::scope(|scope| {
+            let mut inbox = hub.shared.inbox.lock();
+            scope.spawn(|| hub.publish(vec![Arc::new(set)]));
+            // Lets the publisher reach the lock. The test also passes if it is late.
+            std::thread::sleep(Duration::from_millis(50));
+            hub.shared.stats.streams.store(1, Ordering::Relaxed);
+            let result = hub
+                .shared
+                .ready
+                .wait_for(&mut inbox, holdfast_testkit::TIMEOUT);
+            assert!(!result.timed_out());
+        });
     }
 }
