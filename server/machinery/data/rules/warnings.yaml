@@ -160,12 +160,3 @@ admissionregistration.k8s.io/ValidatingAdmissionPolicy warnings:
   - {check: webhooksWithoutEffect}
 admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding warnings:
   - {check: webhooksWithoutEffect}
-
-# Objects that are stored, but that Holdfast does not act on.
-flowcontrol.apiserver.k8s.io/FlowSchema warnings: &flowControl
-  - {warns: "Holdfast stores this object, but it has no effect: requests are limited per user"}
-flowcontrol.apiserver.k8s.io/PriorityLevelConfiguration warnings: *flowControl
-networking.k8s.io/ServiceCIDR warnings:
-  - {warns: "Holdfast stores this object, but it has no effect: cluster IPs come from --service-cluster-ip-range"}
-apiregistration.k8s.io/APIService warnings:
-  - {at: spec.service, warns: "Holdfast stores this object, but it has no effect: requests are not forwarded to the service"}

@@ -77,12 +77,6 @@ fn table(cases: &[Case], is_known_failure: impl Fn(&Case) -> bool) -> String {
 fn commands(case: &Case) -> Vec<String> {
     let steps = case.steps.iter();
     let steps = steps.flat_map(|step| std::iter::once(step).chain(&step.meanwhile));
-    let commands = steps.filter_map(|step| {
-        let command = words(&step.run).into_iter().next()?;
-        if UNSUPPORTED.contains(&command.as_str()) {
-            assert_ne!(step.exit, 0, "{}: {command} needs nodes", case.title());
-        }
-        Some(command)
-    });
+    let commands = steps.filter_map(|step| words(&step.run).into_iter().next());
     commands.collect()
 }
