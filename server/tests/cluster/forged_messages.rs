@@ -366,14 +366,15 @@ fn start_single_member(dir: &TempDir) -> (Node, String) {
     (node, peer)
 }
 
-#[tokio::test]
+// The client must respond to keep-alive pings while it encodes the message.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_peer_request_is_rejected() {
     let dir = TempDir::new().unwrap();
     let (_node, peer) = start_single_member(&dir);
     let channel = holdfast_client::raw::connect(peer).await.unwrap().channel();
     // The request has no sender ID, because the message is decoded before the sender is checked.
     let long = LeasesRequest {
-        renew: vec![1; 5 << 20],
+        renew: vec![i64::MAX; (5 << 20) / 9],
         time_to_live_id: 0,
     };
     let rejected = PeerClient::new(channel).leases(long).await.unwrap_err();
