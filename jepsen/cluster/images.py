@@ -120,9 +120,9 @@ base = layer({
     "/tmp": Directory(0o1777),
     **{f"/bin/{applet}": Link("busybox") for applet in run(busybox, "--list").split()},
     "/bin/busybox": read(busybox),
-    # The shell of Debian's busybox prefers its own applets to the PATH, and drops variables with a dash in their name.
+    # Debian's busybox drops variables with a dash in their name, so `sh` is bash. A test needs the errors of `/bin/sh`.
     **programs("bash", directory="/bin"),
-    "/bin/sh": Link("bash"),
+    "/usr/bin/sh": Link("/bin/bash"),
     "/etc/passwd": b"root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/home:/bin/false\nuser-defined-in-image:x:1000:1000::/home:/bin/sh\n",
     "/etc/group": b"root:x:0:\nnogroup:x:65534:\nuser-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n",
 })
