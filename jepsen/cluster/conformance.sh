@@ -34,7 +34,7 @@ report_usage() {
 }
 
 "$cluster" up
-trap 'jobs -p | xargs -r kill; "$cluster" down' EXIT
+trap 'jobs -pr | xargs -r kill || true; "$cluster" down' EXIT
 ginkgo --dry-run --focus='\[Conformance\]' --json-report=0-tests.json >/dev/null
 focus=$(python3 "$here/results.py" "$results" --remaining "${FOCUS:-}")
 if [ -n "$focus" ]; then
