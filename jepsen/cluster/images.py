@@ -131,6 +131,8 @@ image("NonRoot", [base], Cmd=["sh"], User="1234")
 
 tools = layer({
     **programs("curl", "dig", "getent", "ip", "nc.openbsd", "ss"),
+    # The shell of Debian's busybox would prefer its own applets to these programs.
+    "/bin/sh": Link("bash"),
     "/etc/nsswitch.conf": b"hosts: files dns\n",
     "/usr/bin/nc": Link("nc.openbsd"),
 })
