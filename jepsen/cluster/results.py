@@ -16,7 +16,11 @@ COLUMNS = ["passed", "failed", "not run"]
 
 tests = {}
 for report in sorted(pathlib.Path(sys.argv[1]).glob("*.json")):
-    suite = json.loads(report.read_text())[0]
+    suites = json.loads(report.read_text())
+    if not suites:
+        print(f"A test process crashed, so the verdicts of this run are only in {report.with_suffix('.log')}.", file=sys.stderr)
+        continue
+    suite = suites[0]
     for spec in suite["SpecReports"] or []:
         name = " ".join(text for text in (spec["ContainerHierarchyTexts"] or []) + [spec["LeafNodeText"]] if text)
         if "[Conformance]" in name:
