@@ -60,9 +60,8 @@ isolate() {
       mount -t cgroup -o "${options/name=/none,name=}" cgroup "/sys/fs/cgroup/$controller"
     done
   fi
-  # Only sysctls that belong to a namespace stay writable. The kubelet writes some global ones, so it gets copies.
-  for file in /proc/sys{,/net,/kernel/shm_rmid_forced}; do mount --bind "$file" "$file"; done
-  mount -o remount,bind,ro /proc/sys
+  # Only the network's sysctls belong to the namespace. The kubelet writes these others, so it gets copies.
+  mount --bind /proc/sys /proc/sys && mount --bind /proc/sys/net /proc/sys/net && mount -o remount,bind,ro /proc/sys
   for file in kernel/{panic,panic_on_oops,keys/root_maxkeys,keys/root_maxbytes} vm/{overcommit_memory,panic_on_oom}; do
     cat "/proc/sys/$file" >"$machine/sysctl/${file##*/}"
     mount --bind "$machine/sysctl/${file##*/}" "/proc/sys/$file"
