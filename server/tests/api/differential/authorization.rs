@@ -225,7 +225,14 @@ fn check(steps: &[Step]) {
             difference("", &step.4, &actual.send(step))?
         ))
     };
-    assert_no_differences(&steps.iter().filter_map(differs).collect::<Vec<_>>());
+    // Holdfast deliberately refuses to delete the IPAddress of a Service, which upstream deletes and recreates.
+    let is_deliberate = |difference: &String| {
+        difference.contains("is the cluster IP of the Service default/kubernetes")
+    };
+    let differences = steps.iter().filter_map(differs);
+    assert_no_differences(&Vec::from_iter(
+        differences.filter(|one| !is_deliberate(one)),
+    ));
 }
 
 /// Returns a CSR, encoded as in `CertificateSigningRequest.spec.request`.
