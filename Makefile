@@ -116,8 +116,9 @@ audit:
 doc: setup
 	RUSTDOCFLAGS=-Dwarnings cargo doc $(ALL) --no-deps
 
-package:
-	cargo package --locked -p holdfast-proto -p holdfast-client
+PUBLISHED := proto net state store etcd machinery apiserver server client testing
+package: setup
+	cargo package --locked $(PUBLISHED:%=-p holdfast-%) $(FLAGS)
 
 clean:
 	cargo clean

@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness delays seeds browser clients kueue library control-plane cluster etcd-e2e upgrade doc mutants dist)
+parts=(faults controls robustness delays seeds browser clients kueue envtest library package control-plane cluster etcd-e2e upgrade doc mutants dist)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
@@ -56,6 +56,17 @@ part_kueue() {
   .ci/tools.sh kueue
   tests --test api -- --ignored kueue::
 }
+
+# Twenty control planes at once, and test suites that use envtest. RUN selects a subset.
+part_envtest() {
+  .ci/tools.sh envtest
+  assets=$("$holdfast" envtest --dir target/envtest)
+  KUBEBUILDER_ASSETS=$assets "$HOLDFAST_CACHE/tools/bin/envtest-suites/startup" 20
+  jepsen/envtest/run.sh "$assets" "${RUN:-}"
+}
+
+# Builds each published crate from its package alone.
+part_package() { make --no-print-directory package; }
 
 # The store as a dependency of a project outside of the workspace.
 part_library() { tests --test library -- --ignored; }

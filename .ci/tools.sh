@@ -6,7 +6,7 @@
 #   test etcd kubectl             for `make test`
 #   browser clients robustness    for parts of `make test-long`
 #   nodes conformance             for `make cluster` and `make conformance`
-#   kubernetes kueue kwok go cargo-deny
+#   envtest kubernetes kueue kwok go cargo-deny
 #
 # Debian's packages are installed with apt. Everything else goes to $HOLDFAST_CACHE (default: ~/.cache/holdfast).
 set -euo pipefail
@@ -214,6 +214,13 @@ install_clients() {
   }
   cached clients "$(digest $tests/operators/{client_go,requirements.txt} $tests/kube_apiserver)" build
   protoc -o /dev/null google/protobuf/struct.proto 2>/dev/null || packages protobuf-compiler libprotobuf-dev
+}
+
+# Test suites that use envtest: those of controller-runtime, of JobSet and of a new kubebuilder project.
+install_envtest() {
+  packages make
+  build() { install_go && jepsen/envtest/build.sh "$out/envtest-suites"; }
+  cached envtest "$(digest jepsen/envtest/{build.sh,startup.go})" build
 }
 
 # The traffic generators and checkers of etcd's robustness suite.

@@ -5,7 +5,7 @@
 
 use std::env;
 
-use holdfast_client::{Client, Error, EventType, Keys, Update};
+use holdfast_client::{Client, Error, Keys, Update};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Error> {
@@ -15,11 +15,12 @@ async fn main() -> Result<(), Error> {
     let client = Client::connect(endpoints).await?;
     let mut watch = client.list_and_watch(Keys::prefix(prefix));
     loop {
-        match watch.next().await? {
+        match watch.recv().await? {
             Update::State {
                 revision,
                 kvs,
                 reason,
+                ..
             } => {
                 println!("{} keys at revision {revision} ({reason:?})", kvs.len());
                 for kv in kvs {
@@ -28,14 +29,14 @@ async fn main() -> Result<(), Error> {
             }
             Update::Changes(events) => {
                 for event in events {
-                    let (key, value) = (event.kv.key.escape_ascii(), event.kv.value.escape_ascii());
-                    match event.event_type {
-                        EventType::Put => println!("{key} = {value}"),
-                        EventType::Delete => println!("{key} deleted"),
+                    let key = event.key().escape_ascii();
+                    match event.kv() {
+                        Some(kv) => println!("{key} = {}", kv.value.escape_ascii()),
+                        None => println!("{key} deleted"),
                     }
                 }
             }
-            Update::Progress(_) => {}
+            _ => {}
         }
     }
 }

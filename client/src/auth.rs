@@ -18,11 +18,22 @@ use crate::keys::Keys;
 
 /// A role's access to a key range.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Permission {
     /// The type of access.
     pub access: Access,
     /// The key range.
     pub keys: Keys,
+}
+
+impl Permission {
+    /// Creates a permission.
+    pub fn new(access: Access, keys: impl Into<Keys>) -> Permission {
+        Permission {
+            access,
+            keys: keys.into(),
+        }
+    }
 }
 
 /// The type of access that a [`Permission`] grants.
@@ -47,7 +58,7 @@ impl Client {
     /// client.user_grant_role("root", "root").await?;
     ///
     /// client.role_add("pods").await?;
-    /// let permission = Permission { access: Access::Read, keys: Keys::prefix("pods/") };
+    /// let permission = Permission::new(Access::Read, Keys::prefix("pods/"));
     /// client.role_grant_permission("pods", permission).await?;
     /// client.user_add("ann", "ann's secret").await?;
     /// client.user_grant_role("ann", "pods").await?;

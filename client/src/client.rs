@@ -12,7 +12,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::balancer::{Backend, Balancer};
-use crate::error::{Error, chain};
+use crate::error::{Error, ErrorKind, Outcome};
+use crate::namespace::Namespace;
 use crate::options::{Credentials, Endpoints, Options};
 use crate::session::{Session, TOKEN_METADATA_KEY};
 
@@ -28,7 +29,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 ///
 /// - Requests are distributed round-robin, skipping members that failed recently.
 /// - **Reads are retried** until they succeed or [`Options::request_timeout`] expires.
-/// - **Writes are retried only if the previous attempt is known to have had no effect.** After [`Error::Unknown`], only
+/// - **Writes are retried only if the previous attempt is known to have had no effect.** After [`Outcome::Unknown`], only
 ///   the caller can determine whether a retry is safe.
 /// - Any future may be dropped. A write whose future was dropped may still be applied.
 #[derive(Clone)]
@@ -36,8 +37,7 @@ pub struct Client {
     pub(crate) members: Arc<Balancer>,
     pub(crate) session: Arc<Session>,
     pub(crate) request_timeout: Duration,
-    /// Disables retries and hedging, for testing servers.
-    pub(crate) retries_disabled: bool,
+    pub(crate) namespace: Namespace,
 }
 
 impl fmt::Debug for Client {
@@ -55,29 +55,32 @@ impl Options {
     /// Connects to a cluster; see [`Client::connect`].
     ///
     /// # Errors
-    /// [`Error::Config`] if an endpoint or certificate is invalid, [`Error::NotApplied`] if no member is reachable or
-    /// presents a trusted certificate, [`Error::Rejected`] if the password is wrong.
+    /// [`ErrorKind::Config`] if an endpoint or certificate is invalid, [`ErrorKind::Unavailable`] if no member is
+    /// reachable or presents a trusted certificate, [`ErrorKind::Unauthenticated`] if the password is wrong.
     pub async fn connect(self, endpoints: impl Into<Endpoints>) -> Result<Client, Error> {
         let Endpoints(endpoints) = endpoints.into();
-        let transports = endpoints.iter().map(|endpoint| self.transport(endpoint));
-        let transports = transports.collect::<Result<Vec<_>, _>>()?;
+        let (options, urls) = (self.clone(), endpoints.clone());
+        let transports = tokio::task::spawn_blocking(move || {
+            let transports = urls.iter().map(|url| options.transport(url));
+            transports.collect::<Result<Vec<_>, _>>()
+        });
+        let transports = transports.await.map_err(|error| {
+            Error::new(ErrorKind::Config, "failed to load the TLS configuration").with_source(error)
+        })??;
         // Connect to all endpoints concurrently, so that a host that is down adds no delay.
         let attempts = transports.iter().enumerate();
         let mut attempts: FuturesUnordered<_> = attempts
             .map(|(index, transport)| async move { (index, transport.connect().await) })
             .collect();
-        let mut message = "no endpoints were provided".to_owned();
+        let mut failure = Error::new(ErrorKind::Config, "no endpoints were provided");
         let (first, mut connected) = loop {
             match attempts.next().await {
                 Some((index, Ok(channel))) => break (index, Some(channel)),
                 Some((index, Err(error))) => {
-                    message = chain(
-                        &format!("failed to connect to {}", endpoints[index]),
-                        &error,
-                    );
+                    let message = format!("failed to connect to {}", endpoints[index]);
+                    failure = Error::new(ErrorKind::Unavailable, message).with_source(error);
                 }
-                None if endpoints.is_empty() => return Err(Error::Config { message }),
-                None => return Err(Error::NotApplied { message }),
+                None => return Err(failure),
             }
         };
         drop(attempts);
@@ -94,7 +97,7 @@ impl Options {
             members: Arc::new(Balancer::new(list, first)),
             session: Arc::new(Session::new(self.credentials)?),
             request_timeout: self.request_timeout,
-            retries_disabled: false,
+            namespace: Namespace::default(),
         };
         client.authenticate_now().await?;
         Ok(client)
@@ -138,6 +141,25 @@ impl Client {
             members: Arc::new(Balancer::new(vec![member.clone()], 0)),
             ..self.clone()
         })
+    }
+
+    /// Returns a client that adds `prefix` to every key that it sends, and removes it from every key that it returns.
+    /// This includes transactions, watches, caches, locks and controllers, but not the permissions of roles.
+    ///
+    /// ```no_run
+    /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
+    /// let staging = client.namespace("staging/");
+    /// staging.put("color", "blue").await?;
+    /// assert!(client.get("staging/color").await?.is_some());
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn namespace(&self, prefix: impl AsRef<[u8]>) -> Client {
+        Client {
+            namespace: self.namespace.join(prefix.as_ref()),
+            ..self.clone()
+        }
     }
 
     /// Sends an idempotent request.
@@ -185,7 +207,7 @@ impl Client {
         let mut backoff = INITIAL_BACKOFF;
         // When to start another attempt.
         let mut next = Instant::now() + HEDGE_DELAY;
-        let mut may_attempt = is_idempotent && members > 1 && !self.retries_disabled;
+        let mut may_attempt = is_idempotent && members > 1;
         loop {
             tokio::select! {
                 biased;
@@ -194,12 +216,9 @@ impl Client {
                         Ok(response) => return Ok(response),
                         Err(error) => error,
                     };
-                    let is_retriable = match &error {
-                        Error::NotApplied { .. } => true,
-                        Error::Unknown { .. } => is_idempotent,
-                        _ => false,
-                    };
-                    if !is_retriable || self.retries_disabled {
+                    let is_retriable = error.is_transient()
+                        && (is_idempotent || error.outcome() == Outcome::NotApplied);
+                    if !is_retriable {
                         return Err(error);
                     }
                     let mut at = Instant::now();
@@ -266,15 +285,15 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
-    /// let ann = client.log_in("ann", "secret").await?;
+    /// let ann = client.authenticate("ann", "secret").await?;
     /// ann.put("ann/color", "blue").await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the name or password is wrong.
-    pub async fn log_in(
+    /// [`ErrorKind::Unauthenticated`] if the name or password is wrong.
+    pub async fn authenticate(
         &self,
         name: impl Into<String>,
         password: impl Into<String>,
@@ -292,10 +311,10 @@ impl Client {
         if !matches!(self.session.credentials, Credentials::Password { .. }) {
             return Ok(());
         }
-        let log_in = |channel, _: Request<()>| async move {
-            self.session.log_in(channel).await.map(Response::new)
+        let authenticate = |channel, _: Request<()>| async move {
+            self.session.authenticate(channel).await.map(Response::new)
         };
-        self.read((), log_in).await
+        self.read((), authenticate).await
     }
 
     /// Sends a request, retrying once with a new token if the current one has expired.

@@ -1,7 +1,5 @@
 //! Cluster membership and maintenance.
 
-use std::io;
-
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -10,17 +8,19 @@ use holdfast_proto::etcd::etcdserverpb::{
     MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest,
     MoveLeaderRequest, SnapshotRequest, StatusRequest,
 };
+use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tonic::transport::Channel;
 
 use crate::client::{Client, MAX_MESSAGE_BYTES};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind, Outcome};
+use crate::types::{MemberId, Revision};
 
 /// A member of the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
     /// The member ID.
-    pub id: u64,
+    pub id: MemberId,
     /// The name. Empty until the member has started.
     pub name: String,
     /// The URLs for peer traffic.
@@ -32,29 +32,33 @@ pub struct Member {
 }
 
 impl Member {
-    fn from_wire(wire: wire::Member) -> Member {
-        Member {
-            id: wire.id,
+    fn from_wire(wire: wire::Member) -> Result<Member, Error> {
+        Ok(Member {
+            id: member_id(wire.id)?,
             name: wire.name,
             peer_urls: wire.peer_urls,
             client_urls: wire.client_urls,
             is_learner: wire.is_learner,
-        }
+        })
     }
 }
 
+fn member_id(id: u64) -> Result<MemberId, Error> {
+    MemberId::new(id).ok_or_else(|| Error::protocol("missing member ID"))
+}
+
 /// The status of a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
     /// The cluster ID.
     pub cluster_id: u64,
     /// The member ID.
-    pub member_id: u64,
+    pub member_id: MemberId,
     /// The member's current revision.
-    pub revision: i64,
-    /// The ID of the leader as seen by this member, or 0 if it knows of none.
-    pub leader: u64,
+    pub revision: Revision,
+    /// The ID of the leader as seen by this member, if it knows of one.
+    pub leader: Option<MemberId>,
     /// The current Raft term.
     pub raft_term: u64,
     /// The Raft log index.
@@ -66,9 +70,9 @@ pub struct Status {
     /// The storage version. Holdfast also reports its own version here.
     pub storage_version: String,
     /// The size of the database on disk, in bytes.
-    pub db_size: i64,
+    pub db_size: u64,
     /// The size of the database that is logically in use, in bytes.
-    pub db_size_in_use: i64,
+    pub db_size_in_use: u64,
     /// Whether the member is a non-voting learner.
     pub is_learner: bool,
     /// The member's alarms and errors.
@@ -78,15 +82,16 @@ pub struct Status {
 impl Status {
     /// Returns whether this member is the leader.
     pub fn is_leader(&self) -> bool {
-        self.leader != 0 && self.leader == self.member_id
+        self.leader == Some(self.member_id)
     }
 }
 
 /// An alarm raised by a member. It restricts the cluster until it is disarmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Alarm {
-    /// The member that raised the alarm.
-    pub member_id: u64,
+    /// The member that raised the alarm, unless it was raised for the whole cluster.
+    pub member_id: Option<MemberId>,
     /// The type of the alarm.
     pub alarm: AlarmType,
 }
@@ -103,13 +108,14 @@ pub enum AlarmType {
 
 /// A hash of a member's key-value history, for comparing members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct HashKv {
     /// The hash.
     pub hash: u32,
-    /// The compaction revision, where the hashed history starts.
-    pub compact_revision: i64,
+    /// The compaction revision, where the hashed history starts. `None` before the first compaction.
+    pub compact_revision: Option<Revision>,
     /// The revision where the hashed history ends.
-    pub revision: i64,
+    pub revision: Revision,
 }
 
 impl Client {
@@ -118,7 +124,7 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// for member in client.member_list().await? {
-    ///     println!("{:x} {} {:?}", member.id, member.name, member.client_urls);
+    ///     println!("{} {} {:?}", member.id, member.name, member.client_urls);
     /// }
     /// # Ok(())
     /// # }
@@ -130,18 +136,30 @@ impl Client {
         let request = MemberListRequest { linearizable: true };
         let list = |channel, request| async move { cluster(channel).member_list(request).await };
         let response = self.read(request, list).await?;
-        Ok(response
+        response
             .members
             .into_iter()
             .map(Member::from_wire)
-            .collect())
+            .collect()
     }
 
-    /// Adds a member and returns it. Start the member afterwards. A learner does not vote until it is promoted.
+    /// Adds a voting member and returns it. Start the member afterwards. The quorum grows at once, so
+    /// [`member_add_learner`](Client::member_add_learner) is safer.
+    ///
+    /// # Errors
+    /// After [`Outcome::Unknown`] the member may have been added.
+    pub async fn member_add(
+        &self,
+        peer_urls: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Member, Error> {
+        self.add_member(peer_urls, false).await
+    }
+
+    /// Adds a learner and returns it. Start the member afterwards. It does not vote until it is promoted.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
-    /// let new = client.member_add(["http://10.0.0.4:2380"], true).await?;
+    /// let new = client.member_add_learner(["http://10.0.0.4:2380"]).await?;
     /// // Start it; when it has caught up:
     /// client.member_promote(new.id).await?;
     /// # Ok(())
@@ -149,8 +167,15 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the member may have been added.
-    pub async fn member_add(
+    /// After [`Outcome::Unknown`] the member may have been added.
+    pub async fn member_add_learner(
+        &self,
+        peer_urls: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<Member, Error> {
+        self.add_member(peer_urls, true).await
+    }
+
+    async fn add_member(
         &self,
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
         is_learner: bool,
@@ -162,7 +187,7 @@ impl Client {
         let add = |channel, request| async move { cluster(channel).member_add(request).await };
         let added = self.write(request, add).await?.member;
         let added = added.ok_or_else(|| Error::protocol("the response lacks the new member"))?;
-        Ok(Member::from_wire(added))
+        Member::from_wire(added)
     }
 
     /// Removes a member permanently.
@@ -179,25 +204,25 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the member may have been removed.
-    pub async fn member_remove(&self, id: u64) -> Result<(), Error> {
+    /// After [`Outcome::Unknown`] the member may have been removed.
+    pub async fn member_remove(&self, id: MemberId) -> Result<(), Error> {
         let remove =
             |channel, request| async move { cluster(channel).member_remove(request).await };
-        let request = MemberRemoveRequest { id };
+        let request = MemberRemoveRequest { id: id.get() };
         self.write(request, remove).await.map(drop)
     }
 
     /// Updates the peer URLs of a member.
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the URLs may have been updated.
+    /// After [`Outcome::Unknown`] the URLs may have been updated.
     pub async fn member_update(
         &self,
-        id: u64,
+        id: MemberId,
         peer_urls: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<(), Error> {
         let request = MemberUpdateRequest {
-            id,
+            id: id.get(),
             peer_urls: peer_urls.into_iter().map(Into::into).collect(),
         };
         let update =
@@ -208,11 +233,11 @@ impl Client {
     /// Promotes a learner to a voting member.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the learner has not caught up.
-    pub async fn member_promote(&self, id: u64) -> Result<(), Error> {
+    /// [`ErrorKind::LearnerNotReady`] if the learner has not caught up.
+    pub async fn member_promote(&self, id: MemberId) -> Result<(), Error> {
         let promote =
             |channel, request| async move { cluster(channel).member_promote(request).await };
-        let request = MemberPromoteRequest { id };
+        let request = MemberPromoteRequest { id: id.get() };
         self.write(request, promote).await.map(drop)
     }
 
@@ -221,7 +246,7 @@ impl Client {
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// let status = client.status().await?;
-    /// println!("{:x} is at revision {}", status.member_id, status.revision);
+    /// println!("{} is at revision {}", status.member_id, status.revision);
     /// # Ok(())
     /// # }
     /// ```
@@ -234,16 +259,16 @@ impl Client {
         let header = response.header.unwrap_or_default();
         Ok(Status {
             cluster_id: header.cluster_id,
-            member_id: header.member_id,
-            revision: header.revision,
-            leader: response.leader,
+            member_id: member_id(header.member_id)?,
+            revision: Revision::from_wire(header.revision),
+            leader: MemberId::new(response.leader),
             raft_term: response.raft_term,
             raft_index: response.raft_index,
             raft_applied_index: response.raft_applied_index,
             version: response.version,
             storage_version: response.storage_version,
-            db_size: response.db_size,
-            db_size_in_use: response.db_size_in_use,
+            db_size: response.db_size.unsigned_abs(),
+            db_size_in_use: response.db_size_in_use.unsigned_abs(),
             is_learner: response.is_learner,
             errors: response.errors,
         })
@@ -253,9 +278,9 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
-    /// for alarm in client.alarms().await? {
+    /// for alarm in client.alarm_list().await? {
     ///     println!("{alarm:?}");
-    ///     client.disarm(alarm).await?;
+    ///     client.alarm_disarm(alarm).await?;
     /// }
     /// # Ok(())
     /// # }
@@ -263,7 +288,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn alarms(&self) -> Result<Vec<Alarm>, Error> {
+    pub async fn alarm_list(&self) -> Result<Vec<Alarm>, Error> {
         let send = |channel, request| async move { maintenance(channel).alarm(request).await };
         let response = self.read(AlarmRequest::default(), send).await?;
         let alarms = response.alarms.into_iter().filter_map(|found| {
@@ -273,7 +298,7 @@ impl Client {
                 wire::AlarmType::None => return None,
             };
             Some(Alarm {
-                member_id: found.member_id,
+                member_id: MemberId::new(found.member_id),
                 alarm,
             })
         });
@@ -284,14 +309,14 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn disarm(&self, alarm: Alarm) -> Result<(), Error> {
+    pub async fn alarm_disarm(&self, alarm: Alarm) -> Result<(), Error> {
         let kind = match alarm.alarm {
             AlarmType::NoSpace => wire::AlarmType::Nospace,
             AlarmType::Corrupt => wire::AlarmType::Corrupt,
         };
         let request = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
-            member_id: alarm.member_id,
+            member_id: alarm.member_id.map_or(0, MemberId::get),
             alarm: kind.into(),
         };
         let disarm = |channel, request| async move { maintenance(channel).alarm(request).await };
@@ -318,7 +343,7 @@ impl Client {
         self.write(DefragmentRequest {}, send).await.map(drop)
     }
 
-    /// Hashes one member's history up to `revision`, or up to the latest if 0. Consistent members return the same hash.
+    /// Hashes one member's history up to `revision`. Consistent members return the same hash.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -332,13 +357,20 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
+    pub async fn hash_kv(&self, revision: Revision) -> Result<HashKv, Error> {
         let send = |channel, request| async move { maintenance(channel).hash_kv(request).await };
-        let response = self.read(HashKvRequest { revision }, send).await?;
+        let response = self
+            .read(
+                HashKvRequest {
+                    revision: revision.get(),
+                },
+                send,
+            )
+            .await?;
         Ok(HashKv {
             hash: response.hash,
-            compact_revision: response.compact_revision,
-            revision: response.hash_revision,
+            compact_revision: Revision::new(response.compact_revision),
+            revision: Revision::new(response.hash_revision).unwrap_or(revision),
         })
     }
 
@@ -359,10 +391,12 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn move_leader(&self, to: u64) -> Result<(), Error> {
+    pub async fn move_leader(&self, to: MemberId) -> Result<(), Error> {
         let send =
             |channel, request| async move { maintenance(channel).move_leader(request).await };
-        let request = MoveLeaderRequest { target_id: to };
+        let request = MoveLeaderRequest {
+            target_id: to.get(),
+        };
         self.write(request, send).await.map(drop)
     }
 
@@ -371,34 +405,37 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
-    /// let mut file = std::fs::File::create("backup.db")?;
+    /// let mut file = tokio::fs::File::create("backup.db").await?;
     /// client.snapshot(&mut file).await?;
-    /// file.sync_all()?;
+    /// file.sync_all().await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if the transfer or a write to the file fails. Discard the partial output.
-    pub async fn snapshot(&self, file: &mut (impl io::Write + ?Sized)) -> Result<u64, Error> {
-        let incomplete = |message: String| Error::NotApplied { message };
+    /// [`ErrorKind::Unavailable`] if the transfer fails, [`ErrorKind::Io`] if a write fails. Discard the partial output.
+    pub async fn snapshot(
+        &self,
+        output: &mut (impl AsyncWrite + Unpin + ?Sized),
+    ) -> Result<u64, Error> {
+        let interrupted = |status| Error::from_status(&status).with_outcome(Outcome::NotApplied);
+        let unwritten =
+            |error| Error::new(ErrorKind::Io, "failed to write the snapshot").with_source(error);
         let send = |channel, request| async move { maintenance(channel).snapshot(request).await };
         let mut chunks = self.read(SnapshotRequest {}, send).await?;
         let (mut length, mut remaining) = (0, None);
-        loop {
-            let chunk = chunks.message().await;
-            let Some(chunk) = chunk.map_err(|status| incomplete(status.message().to_owned()))?
-            else {
-                break;
-            };
-            let written = file.write_all(&chunk.blob);
-            written.map_err(|error| incomplete(error.to_string()))?;
+        while let Some(chunk) = chunks.message().await.map_err(interrupted)? {
+            output.write_all(&chunk.blob).await.map_err(unwritten)?;
             length += chunk.blob.len() as u64;
             remaining = Some(chunk.remaining_bytes);
         }
         if remaining != Some(0) {
-            return Err(incomplete("the snapshot is truncated".to_owned()));
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                "the snapshot is truncated",
+            ));
         }
+        output.flush().await.map_err(unwritten)?;
         Ok(length)
     }
 }

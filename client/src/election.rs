@@ -1,13 +1,19 @@
 //! Observing an election without campaigning.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use futures_util::Stream;
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::keys::Keys;
 use crate::kv::KeyValue;
 use crate::lock::{first_create, key_prefix};
-use crate::watch::{EventType, Update, Watch};
+use crate::types::Revision;
+use crate::watch::{Event, Update, Watch};
 
 impl Client {
     /// Returns the current leader or lock holder. The value is the one passed to [`campaign`](Client::campaign).
@@ -36,7 +42,7 @@ impl Client {
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// let mut leaders = client.observe("elections/web");
     /// loop {
-    ///     match leaders.next().await? {
+    ///     match leaders.recv().await? {
     ///         Some(leader) => println!("{} is the leader", leader.value_str()?),
     ///         None => println!("no leader"),
     ///     }
@@ -52,13 +58,13 @@ impl Client {
     }
 }
 
-/// The successive leaders of an election. See [`Client::observe`].
+/// The successive leaders of an election, as a `Stream` that never ends. See [`Client::observe`].
 #[derive(Debug)]
 pub struct Leaders {
     watch: Watch,
     /// Keyed by create revision. The first candidate is the leader.
-    candidates: BTreeMap<i64, KeyValue>,
-    /// The value last returned by `next`.
+    candidates: BTreeMap<Revision, KeyValue>,
+    /// The value last returned.
     last_reported: Option<Option<KeyValue>>,
 }
 
@@ -67,10 +73,14 @@ impl Leaders {
     /// be skipped. This method is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the user is not permitted to read the election's keys.
-    pub async fn next(&mut self) -> Result<Option<KeyValue>, Error> {
+    /// [`PermissionDenied`](crate::ErrorKind::PermissionDenied) if the user may not read the election's keys.
+    pub async fn recv(&mut self) -> Result<Option<KeyValue>, Error> {
+        poll_fn(|context| self.poll_recv(context)).await
+    }
+
+    fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<KeyValue>, Error>> {
         loop {
-            match self.watch.next().await? {
+            match ready!(self.watch.poll_recv(context))? {
                 Update::Progress(_) => continue,
                 Update::State { kvs, .. } => {
                     let candidates = kvs.into_iter().map(|kv| (kv.create_revision, kv));
@@ -78,12 +88,12 @@ impl Leaders {
                 }
                 Update::Changes(events) => {
                     for event in events {
-                        match event.event_type {
-                            EventType::Put => {
-                                self.candidates.insert(event.kv.create_revision, event.kv);
+                        match event {
+                            Event::Put { kv, .. } => {
+                                self.candidates.insert(kv.create_revision, kv);
                             }
-                            EventType::Delete => {
-                                self.candidates.retain(|_, kv| kv.key != event.kv.key);
+                            Event::Delete { key, .. } => {
+                                self.candidates.retain(|_, kv| kv.key != key)
                             }
                         }
                     }
@@ -92,8 +102,16 @@ impl Leaders {
             let leader = self.candidates.values().next().cloned();
             if self.last_reported.as_ref() != Some(&leader) {
                 self.last_reported = Some(leader.clone());
-                return Ok(leader);
+                return Poll::Ready(Ok(leader));
             }
         }
+    }
+}
+
+impl Stream for Leaders {
+    type Item = Result<Option<KeyValue>, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_recv(context).map(Some)
     }
 }

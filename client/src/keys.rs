@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// The `range_end` that means "to the end of the key space".
-const OPEN_END: Bytes = Bytes::from_static(b"\0");
+pub(crate) const OPEN_END: Bytes = Bytes::from_static(b"\0");
 /// The smallest possible key.
 const MIN_KEY: Bytes = Bytes::from_static(b"\0");
 /// An empty range. An empty `range_end` cannot express this, because it selects a single key.
@@ -80,13 +80,10 @@ impl Keys {
     }
 
     /// Returns the `key` and `range_end` fields for a request.
-    #[doc(hidden)]
-    pub fn into_wire(self) -> (Bytes, Bytes) {
+    pub(crate) fn into_wire(self) -> (Bytes, Bytes) {
         (self.key, self.range_end)
     }
-}
 
-impl Keys {
     pub(crate) fn from_wire(key: Bytes, range_end: Bytes) -> Keys {
         Keys { key, range_end }
     }
@@ -116,6 +113,12 @@ impl From<&[u8]> for Keys {
 impl From<String> for Keys {
     fn from(key: String) -> Keys {
         Bytes::from(key).into()
+    }
+}
+
+impl From<&String> for Keys {
+    fn from(key: &String) -> Keys {
+        key.as_str().into()
     }
 }
 

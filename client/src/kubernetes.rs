@@ -11,7 +11,7 @@ use kube::client::{Body, ClientBuilder};
 use kube::config::{InferConfigError, KubeconfigError};
 use kube::{Client, Config};
 
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::options::Endpoints;
 
 /// The timeout for connecting to a member.
@@ -34,25 +34,31 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// ```
 ///
 /// # Errors
-/// [`Error::Config`] if there is no usable kubeconfig or a URL is invalid.
+/// [`ErrorKind::Config`] if there is no usable kubeconfig or a URL is invalid.
 pub async fn kube(servers: impl Into<Endpoints>) -> Result<Client, Error> {
-    let Endpoints(servers) = servers.into();
     let config = Config::infer().await.map_err(kubeconfig_error)?;
+    kube_from_config(&config, servers)
+}
+
+/// Like [`kube()`], with the credentials and certificates of `config` instead of the default kubeconfig.
+///
+/// # Errors
+/// [`ErrorKind::Config`] if the configuration or a URL is invalid.
+pub fn kube_from_config(config: &Config, servers: impl Into<Endpoints>) -> Result<Client, Error> {
+    let Endpoints(servers) = servers.into();
     let namespace = config.default_namespace.clone();
     let mut members = Vec::new();
     for server in servers {
         let mut config = config.clone();
-        config.cluster_url = server.parse().map_err(|error| config_error(&error))?;
+        config.cluster_url = server.parse().map_err(config_error)?;
         config.connect_timeout = Some(CONNECT_TIMEOUT);
         // kube's own retries would repeat writes that may have been applied, and stay on the same member for minutes.
         config.default_retry = false;
-        let client = ClientBuilder::try_from(config).map_err(|error| config_error(&error))?;
+        let client = ClientBuilder::try_from(config).map_err(config_error)?;
         members.push(client.build());
     }
     if members.is_empty() {
-        return Err(Error::Config {
-            message: "no endpoints were provided".to_owned(),
-        });
+        return Err(Error::new(ErrorKind::Config, "no endpoints were provided"));
     }
     let members = Arc::new(Failover {
         list: members,
@@ -69,16 +75,14 @@ fn kubeconfig_error(error: InferConfigError) -> Error {
     let cause = error.source().and_then(|cause| cause.downcast_ref());
     if let Some(KubeconfigError::Parse(_)) = cause {
         // The parse error quotes the surrounding lines, which may contain a token.
-        let message =
-            "failed to parse the kubeconfig; run `kubectl config view` for details".to_owned();
-        return Error::Config { message };
+        let message = "failed to parse the kubeconfig; run `kubectl config view` for details";
+        return Error::new(ErrorKind::Config, message);
     }
-    config_error(&error)
+    config_error(error)
 }
 
-fn config_error(error: &(dyn StdError + 'static)) -> Error {
-    let message = crate::error::chain("invalid kubeconfig", error);
-    Error::Config { message }
+fn config_error(error: impl StdError + Send + Sync + 'static) -> Error {
+    Error::new(ErrorKind::Config, "invalid kubeconfig or server URL").with_source(error)
 }
 
 struct Failover {

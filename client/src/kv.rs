@@ -16,24 +16,26 @@ use tonic::transport::Channel;
 use crate::client::{Client, MAX_MESSAGE_BYTES};
 use crate::error::Error;
 use crate::keys::{Keys, bytes};
+use crate::types::{LeaseId, Revision};
 
 /// One version of a key.
 ///
 /// The bytes share the buffer of the entire response, so copy them if you keep them for long.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
     /// The revision that created the key. After a deletion, the next write creates the key again.
-    pub create_revision: i64,
+    pub create_revision: Revision,
     /// The revision of this version.
-    pub mod_revision: i64,
+    pub mod_revision: Revision,
     /// The number of writes since the key was created, starting at 1.
-    pub version: i64,
-    /// The ID of the attached lease, or 0.
-    pub lease: i64,
+    pub version: u64,
+    /// The attached lease.
+    pub lease: Option<LeaseId>,
 }
 
 impl KeyValue {
@@ -41,10 +43,10 @@ impl KeyValue {
         KeyValue {
             key: wire.key,
             value: wire.value,
-            create_revision: wire.create_revision,
-            mod_revision: wire.mod_revision,
-            version: wire.version,
-            lease: wire.lease,
+            create_revision: Revision::from_wire(wire.create_revision),
+            mod_revision: Revision::from_wire(wire.mod_revision),
+            version: wire.version.unsigned_abs(),
+            lease: LeaseId::new(wire.lease),
         }
     }
 
@@ -55,59 +57,82 @@ impl KeyValue {
     /// Returns the key as a string.
     ///
     /// # Errors
-    /// [`Error::InvalidValue`] if it is not UTF-8.
+    /// [`InvalidValue`](crate::ErrorKind::InvalidValue) if it is not UTF-8.
     pub fn key_str(&self) -> Result<&str, Error> {
-        str::from_utf8(&self.key).map_err(|error| self.invalid(&error))
+        str::from_utf8(&self.key).map_err(|error| Error::invalid_value(&self.key, error))
     }
 
     /// Returns the value as a string.
     ///
     /// # Errors
-    /// [`Error::InvalidValue`] if it is not UTF-8.
+    /// [`InvalidValue`](crate::ErrorKind::InvalidValue) if it is not UTF-8.
     pub fn value_str(&self) -> Result<&str, Error> {
-        str::from_utf8(&self.value).map_err(|error| self.invalid(&error))
+        str::from_utf8(&self.value).map_err(|error| Error::invalid_value(&self.key, error))
     }
 
     /// Deserializes the value from JSON.
     ///
-    /// ```
-    /// use holdfast_client::KeyValue;
-    ///
-    /// let kv = KeyValue { value: "[1, 2]".into(), ..KeyValue::default() };
-    /// assert_eq!(kv.json::<Vec<u8>>()?, [1, 2]);
-    /// # Ok::<(), holdfast_client::Error>(())
-    /// ```
-    ///
     /// # Errors
-    /// [`Error::InvalidValue`] if deserialization fails.
+    /// [`InvalidValue`](crate::ErrorKind::InvalidValue) if deserialization fails.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        serde_json::from_slice(&self.value).map_err(|error| self.invalid(&error))
-    }
-
-    fn invalid(&self, error: &dyn std::error::Error) -> Error {
-        Error::InvalidValue {
-            key: self.key.escape_ascii().to_string(),
-            message: error.to_string(),
-        }
+        serde_json::from_slice(&self.value).map_err(|error| Error::invalid_value(&self.key, error))
     }
 }
 
 /// Options for reading keys. The default is a linearizable read of all matching keys at the latest revision, sorted by
 /// key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[must_use]
 pub struct ListOptions {
-    /// The maximum number of keys to return, or 0 for no limit.
-    pub limit: i64,
-    /// The revision to read at, or 0 for the latest.
-    pub revision: i64,
+    limit: Option<usize>,
+    revision: Option<Revision>,
+    serializable: bool,
+    keys_only: bool,
+    count_only: bool,
+    order: Order,
+}
+
+impl ListOptions {
+    /// Returns the default options.
+    pub fn new() -> ListOptions {
+        ListOptions::default()
+    }
+
+    /// Returns at most this many keys.
+    pub fn limit(mut self, limit: usize) -> ListOptions {
+        self.limit = Some(limit);
+        self
+    }
+
+    /// Reads at this revision.
+    pub fn revision(mut self, revision: Revision) -> ListOptions {
+        self.revision = Some(revision);
+        self
+    }
+
     /// Reads a member's local state without contacting the others. Faster, but possibly stale.
-    pub serializable: bool,
+    pub fn serializable(mut self) -> ListOptions {
+        self.serializable = true;
+        self
+    }
+
     /// Omits the values.
-    pub keys_only: bool,
+    pub fn keys_only(mut self) -> ListOptions {
+        self.keys_only = true;
+        self
+    }
+
     /// Returns only the count.
-    pub count_only: bool,
-    /// The sort order, which is applied before the limit.
-    pub order: Order,
+    pub fn count_only(mut self) -> ListOptions {
+        self.count_only = true;
+        self
+    }
+
+    /// Sets the sort order, which is applied before the limit.
+    pub fn order(mut self, order: Order) -> ListOptions {
+        self.order = order;
+        self
+    }
 }
 
 /// The sort order of a list.
@@ -116,12 +141,13 @@ pub struct ListOptions {
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
 /// use holdfast_client::{Keys, ListOptions, Order};
 ///
-/// let newest = ListOptions { limit: 1, order: Order::NewestFirst, ..ListOptions::default() };
+/// let newest = ListOptions::new().order(Order::NewestFirst).limit(1);
 /// println!("{:?}", client.list_with(Keys::prefix("pods/"), newest).await?.kvs);
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Order {
     /// Ascending by key.
     #[default]
@@ -137,47 +163,98 @@ pub enum Order {
 }
 
 /// The result of reading keys at one revision.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct List {
     /// The store's current revision at the time of the read, even if an older revision was requested.
-    pub revision: i64,
+    pub revision: Revision,
     /// The keys.
     pub kvs: Vec<KeyValue>,
     /// The number of matching keys, ignoring the limit.
-    pub count: i64,
+    pub count: u64,
     /// Whether the limit truncated the result.
     pub more: bool,
 }
 
 /// Options for writing a key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[must_use]
 pub struct PutOptions {
-    /// The ID of the lease to attach, or 0 for none.
-    pub lease: i64,
+    lease: Option<LeaseId>,
+    prev_kv: bool,
+    ignore_value: bool,
+    ignore_lease: bool,
+}
+
+impl PutOptions {
+    /// Returns the default options.
+    pub fn new() -> PutOptions {
+        PutOptions::default()
+    }
+
+    /// Attaches the key to a lease, so that it is deleted when the lease ends.
+    pub fn lease(mut self, lease: LeaseId) -> PutOptions {
+        self.lease = Some(lease);
+        self
+    }
+
     /// Returns the previous version of the key.
-    pub prev_kv: bool,
+    pub fn prev_kv(mut self) -> PutOptions {
+        self.prev_kv = true;
+        self
+    }
+
     /// Keeps the current value and changes only the lease.
-    pub ignore_value: bool,
+    pub fn ignore_value(mut self) -> PutOptions {
+        self.ignore_value = true;
+        self
+    }
+
     /// Keeps the current lease.
-    pub ignore_lease: bool,
+    pub fn ignore_lease(mut self) -> PutOptions {
+        self.ignore_lease = true;
+        self
+    }
+}
+
+/// Options for deleting keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct DeleteOptions {
+    prev_kv: bool,
+}
+
+impl DeleteOptions {
+    /// Returns the default options.
+    pub fn new() -> DeleteOptions {
+        DeleteOptions::default()
+    }
+
+    /// Returns the deleted keys and values.
+    pub fn prev_kv(mut self) -> DeleteOptions {
+        self.prev_kv = true;
+        self
+    }
 }
 
 /// The result of a put.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PutResponse {
     /// The revision of the write.
-    pub revision: i64,
+    pub revision: Revision,
     /// The previous version, if it existed and [`PutOptions::prev_kv`] was set.
     pub prev_kv: Option<KeyValue>,
 }
 
 /// The result of a delete.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct DeleteResponse {
     /// The revision of the deletion, or the current revision if nothing was deleted.
-    pub revision: i64,
+    pub revision: Revision,
     /// The number of deleted keys.
-    pub deleted: i64,
+    pub deleted: u64,
     /// The deleted keys and values, if requested.
     pub prev_kvs: Vec<KeyValue>,
 }
@@ -195,7 +272,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Rejected`] for an empty key; see [`Error`] for the rest.
+    /// [`InvalidArgument`](crate::ErrorKind::InvalidArgument) for an empty key; see [`Error`] for the rest.
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<KeyValue>, Error> {
         let list = self.list(bytes(key)).await?;
         Ok(list.kvs.into_iter().next())
@@ -226,7 +303,7 @@ impl Client {
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// use holdfast_client::{Keys, ListOptions};
     ///
-    /// let options = ListOptions { limit: 10, ..ListOptions::default() };
+    /// let options = ListOptions::new().limit(10);
     /// let ten = client.list_with(Keys::prefix("pods/"), options).await?;
     /// println!("{} of {}", ten.kvs.len(), ten.count);
     /// # Ok(())
@@ -234,14 +311,14 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Compacted`] if the requested revision is compacted, [`Error::Rejected`] if it is in the future.
+    /// [`Compacted`](crate::ErrorKind::Compacted) if the requested revision is compacted, [`FutureRevision`](crate::ErrorKind::FutureRevision) if it is in the future.
     pub async fn list_with(
         &self,
         keys: impl Into<Keys>,
         options: ListOptions,
     ) -> Result<List, Error> {
         let response = self.range(range_request(keys.into(), options)).await?;
-        Ok(List::from_wire(response))
+        Ok(List::from_wire(revision(&response.header), response))
     }
 
     /// Writes a key and returns the revision of the write.
@@ -254,12 +331,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the value may have been written.
+    /// After [`Outcome::Unknown`](crate::Outcome::Unknown) the value may have been written.
     pub async fn put(
         &self,
         key: impl Into<Vec<u8>>,
         value: impl Into<Vec<u8>>,
-    ) -> Result<i64, Error> {
+    ) -> Result<Revision, Error> {
         let written = self.put_with(key, value, PutOptions::default()).await?;
         Ok(written.revision)
     }
@@ -273,23 +350,26 @@ impl Client {
     ///
     /// // The key exists for as long as this program runs.
     /// let lease = client.lease(Duration::from_secs(10)).await?;
-    /// let options = PutOptions { lease: lease.id(), ..PutOptions::default() };
+    /// let options = PutOptions::new().lease(lease.id());
     /// client.put_with("workers/7", "10.0.0.7:80", options).await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the value may have been written.
+    /// After [`Outcome::Unknown`](crate::Outcome::Unknown) the value may have been written.
     pub async fn put_with(
         &self,
         key: impl Into<Vec<u8>>,
         value: impl Into<Vec<u8>>,
         options: PutOptions,
     ) -> Result<PutResponse, Error> {
-        let request = put_request(bytes(key), bytes(value), options);
+        let mut request = put_request(bytes(key), bytes(value), options);
+        self.namespace.prefix_key(&mut request.key);
         let put = |channel, request| async move { kv(channel).put(request).await };
-        Ok(PutResponse::from_wire(self.write(request, put).await?))
+        let mut response = self.write(request, put).await?;
+        self.namespace.strip(&mut response.prev_kv);
+        Ok(PutResponse::from_wire(revision(&response.header), response))
     }
 
     /// Deletes keys atomically.
@@ -306,16 +386,17 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the keys may have been deleted.
+    /// After [`Outcome::Unknown`](crate::Outcome::Unknown) the keys may have been deleted.
     pub async fn delete(&self, keys: impl Into<Keys>) -> Result<DeleteResponse, Error> {
-        self.delete_range(delete_request(keys.into(), false)).await
+        self.delete_with(keys, DeleteOptions::new()).await
     }
 
-    /// Deletes keys and returns their previous values.
+    /// Deletes keys with options.
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
-    /// for kv in client.take("greeting").await?.prev_kvs {
+    /// let options = holdfast_client::DeleteOptions::new().prev_kv();
+    /// for kv in client.delete_with("greeting", options).await?.prev_kvs {
     ///     println!("it was {}", kv.value_str()?);
     /// }
     /// # Ok(())
@@ -323,15 +404,21 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the keys may have been deleted.
-    pub async fn take(&self, keys: impl Into<Keys>) -> Result<DeleteResponse, Error> {
-        self.delete_range(delete_request(keys.into(), true)).await
-    }
-
-    async fn delete_range(&self, request: DeleteRangeRequest) -> Result<DeleteResponse, Error> {
+    /// After [`Outcome::Unknown`](crate::Outcome::Unknown) the keys may have been deleted.
+    pub async fn delete_with(
+        &self,
+        keys: impl Into<Keys>,
+        options: DeleteOptions,
+    ) -> Result<DeleteResponse, Error> {
+        let mut request = delete_request(keys.into(), options);
+        self.namespace
+            .prefix_range(&mut request.key, &mut request.range_end);
         let delete = |channel, request| async move { kv(channel).delete_range(request).await };
+        let mut response = self.write(request, delete).await?;
+        self.namespace.strip(&mut response.prev_kvs);
         Ok(DeleteResponse::from_wire(
-            self.write(request, delete).await?,
+            revision(&response.header),
+            response,
         ))
     }
 
@@ -339,26 +426,31 @@ impl Client {
     ///
     /// ```no_run
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
-    /// let revision = client.status().await?.revision;
-    /// client.compact(revision - 1_000).await?;
+    /// if let Some(revision) = client.status().await?.revision.checked_sub(1_000) {
+    ///     client.compact(revision).await?;
+    /// }
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// [`Error::Compacted`] if `at` is already compacted, [`Error::Rejected`] if it is in the future.
-    pub async fn compact(&self, at: i64) -> Result<(), Error> {
+    /// [`Compacted`](crate::ErrorKind::Compacted) if `at` is already compacted, [`FutureRevision`](crate::ErrorKind::FutureRevision) if it is in the future.
+    pub async fn compact(&self, at: Revision) -> Result<(), Error> {
         let request = CompactionRequest {
-            revision: at,
+            revision: at.get(),
             physical: false,
         };
         let compact = |channel, request| async move { kv(channel).compact(request).await };
         self.write(request, compact).await.map(drop)
     }
 
-    pub(crate) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Error> {
+    pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
+        self.namespace
+            .prefix_range(&mut request.key, &mut request.range_end);
         let range = |channel, request| async move { kv(channel).range(request).await };
-        self.read(request, range).await
+        let mut response = self.read(request, range).await?;
+        self.namespace.strip(&mut response.kvs);
+        Ok(response)
     }
 }
 
@@ -379,13 +471,16 @@ pub(crate) fn range_request(keys: Keys, options: ListOptions) -> RangeRequest {
     RangeRequest {
         key,
         range_end,
-        limit: options.limit,
-        revision: options.revision,
+        limit: options
+            .limit
+            .map_or(0, |limit| limit.try_into().unwrap_or(i64::MAX)),
+        revision: options.revision.map_or(0, Revision::get),
         sort_order: order.into(),
         sort_target: target.into(),
         serializable: options.serializable,
         keys_only: options.keys_only,
-        count_only: options.count_only,
+        // The server takes a limit of 0 to mean no limit.
+        count_only: options.count_only || options.limit == Some(0),
         ..RangeRequest::default()
     }
 }
@@ -394,52 +489,52 @@ pub(crate) fn put_request(key: Bytes, value: Bytes, options: PutOptions) -> PutR
     PutRequest {
         key,
         value,
-        lease: options.lease,
+        lease: options.lease.map_or(0, LeaseId::get),
         prev_kv: options.prev_kv,
         ignore_value: options.ignore_value,
         ignore_lease: options.ignore_lease,
     }
 }
 
-pub(crate) fn delete_request(keys: Keys, prev_kv: bool) -> DeleteRangeRequest {
+pub(crate) fn delete_request(keys: Keys, options: DeleteOptions) -> DeleteRangeRequest {
     let (key, range_end) = keys.into_wire();
     DeleteRangeRequest {
         key,
         range_end,
-        prev_kv,
+        prev_kv: options.prev_kv,
     }
 }
 
-/// Returns the revision of a response header. Only responses nested in a transaction may lack one.
-pub(crate) fn revision(header: &Option<ResponseHeader>) -> i64 {
-    header.as_ref().map_or(0, |header| header.revision)
+/// Returns the revision of a response header.
+pub(crate) fn revision(header: &Option<ResponseHeader>) -> Revision {
+    Revision::from_wire(header.as_ref().map_or(0, |header| header.revision))
 }
 
 impl List {
-    pub(crate) fn from_wire(response: RangeResponse) -> List {
+    pub(crate) fn from_wire(revision: Revision, response: RangeResponse) -> List {
         List {
-            revision: revision(&response.header),
+            revision,
             kvs: KeyValue::from_wire_list(response.kvs),
-            count: response.count,
+            count: response.count.unsigned_abs(),
             more: response.more,
         }
     }
 }
 
 impl PutResponse {
-    pub(crate) fn from_wire(response: wire::PutResponse) -> PutResponse {
+    pub(crate) fn from_wire(revision: Revision, response: wire::PutResponse) -> PutResponse {
         PutResponse {
-            revision: revision(&response.header),
+            revision,
             prev_kv: response.prev_kv.map(KeyValue::from_wire),
         }
     }
 }
 
 impl DeleteResponse {
-    pub(crate) fn from_wire(response: DeleteRangeResponse) -> DeleteResponse {
+    pub(crate) fn from_wire(revision: Revision, response: DeleteRangeResponse) -> DeleteResponse {
         DeleteResponse {
-            revision: revision(&response.header),
-            deleted: response.deleted,
+            revision,
+            deleted: response.deleted.unsigned_abs(),
             prev_kvs: KeyValue::from_wire_list(response.prev_kvs),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream;
 use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -14,8 +15,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::client::{Client, MAX_MESSAGE_BYTES};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::task::Task;
+use crate::types::LeaseId;
 
 /// The number of keep-alives sent per TTL.
 const KEEP_ALIVES_PER_TTL: u32 = 3;
@@ -24,13 +26,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The server's view of a lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct LeaseStatus {
     /// The remaining TTL.
     pub ttl: Duration,
     /// The TTL that each keep-alive restores.
     pub granted_ttl: Duration,
     /// The keys attached to the lease.
-    pub keys: Vec<Vec<u8>>,
+    pub keys: Vec<Bytes>,
 }
 
 impl Client {
@@ -44,7 +47,7 @@ impl Client {
     /// use std::time::Duration;
     ///
     /// let lease = client.lease(Duration::from_secs(10)).await?;
-    /// println!("lease {:x}", lease.id());
+    /// println!("lease {}", lease.id());
     /// lease.lost().await;
     /// println!("the lease may have expired");
     /// # Ok(())
@@ -52,7 +55,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::Unknown`] a lease may have been granted; it expires after its TTL.
+    /// See [`Error`]. After [`Outcome::Unknown`](crate::Outcome::Unknown) a lease may have been granted; it expires after its TTL.
     pub async fn lease(&self, ttl: Duration) -> Result<Lease, Error> {
         let sent_at = Instant::now();
         let (id, ttl) = self.grant(ttl).await?;
@@ -81,28 +84,31 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::Unknown`] a lease may have been granted; it expires after its TTL.
-    pub async fn lease_grant(&self, ttl: Duration) -> Result<i64, Error> {
+    /// See [`Error`]. After [`Outcome::Unknown`](crate::Outcome::Unknown) a lease may have been granted; it expires after its TTL.
+    pub async fn lease_grant(&self, ttl: Duration) -> Result<LeaseId, Error> {
         Ok(self.grant(ttl).await?.0)
     }
 
-    async fn grant(&self, ttl: Duration) -> Result<(i64, Duration), Error> {
-        let ttl_seconds = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+    async fn grant(&self, ttl: Duration) -> Result<(LeaseId, Duration), Error> {
+        let ttl_seconds = ttl
+            .as_secs()
+            .saturating_add(u64::from(ttl.subsec_nanos() > 0));
         let request = LeaseGrantRequest {
             ttl: i64::try_from(ttl_seconds).unwrap_or(i64::MAX),
             id: 0,
         };
         let grant = |channel, request| async move { leases(channel).lease_grant(request).await };
         let response = self.write(request, grant).await?;
-        Ok((response.id, seconds(response.ttl)))
+        let id = LeaseId::new(response.id).ok_or_else(|| Error::protocol("missing lease ID"))?;
+        Ok((id, seconds(response.ttl)))
     }
 
     /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the lease does not exist; see [`Error`] for the rest.
-    pub async fn lease_revoke(&self, id: i64) -> Result<(), Error> {
-        let request = LeaseRevokeRequest { id };
+    /// [`ErrorKind::LeaseNotFound`] if the lease does not exist; see [`Error`] for the rest.
+    pub async fn lease_revoke(&self, id: LeaseId) -> Result<(), Error> {
+        let request = LeaseRevokeRequest { id: id.get() };
         let revoke = |channel, request| async move { leases(channel).lease_revoke(request).await };
         self.write(request, revoke).await.map(drop)
     }
@@ -110,12 +116,12 @@ impl Client {
     /// Renews a lease once and returns its new TTL.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if there is no such lease; see [`Error`] for the rest.
-    pub async fn lease_keep_alive(&self, id: i64) -> Result<Duration, Error> {
-        let request = LeaseKeepAliveRequest { id };
+    /// [`ErrorKind::LeaseNotFound`] if the lease does not exist; see [`Error`] for the rest.
+    pub async fn lease_keep_alive(&self, id: LeaseId) -> Result<Duration, Error> {
+        let request = LeaseKeepAliveRequest { id: id.get() };
         let response = self.read(request, keep_alive).await?;
         if response.ttl <= 0 {
-            return Err(Error::LeaseLost);
+            return Err(not_found(id));
         }
         Ok(seconds(response.ttl))
     }
@@ -123,19 +129,26 @@ impl Client {
     /// Returns the TTL and the attached keys of a lease.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if there is no such lease; see [`Error`] for the rest.
-    pub async fn lease_time_to_live(&self, id: i64) -> Result<LeaseStatus, Error> {
-        let request = LeaseTimeToLiveRequest { id, keys: true };
+    /// [`ErrorKind::LeaseNotFound`] if the lease does not exist; see [`Error`] for the rest.
+    pub async fn lease_time_to_live(&self, id: LeaseId) -> Result<LeaseStatus, Error> {
+        let request = LeaseTimeToLiveRequest {
+            id: id.get(),
+            keys: true,
+        };
         let send =
             |channel, request| async move { leases(channel).lease_time_to_live(request).await };
         let response = self.read(request, send).await?;
         if response.ttl < 0 {
-            return Err(Error::LeaseLost);
+            return Err(not_found(id));
         }
         Ok(LeaseStatus {
             ttl: seconds(response.ttl),
             granted_ttl: seconds(response.granted_ttl),
-            keys: response.keys.into_iter().map(Vec::from).collect(),
+            keys: response
+                .keys
+                .iter()
+                .filter_map(|key| self.namespace.strip_key(key))
+                .collect(),
         })
     }
 
@@ -150,10 +163,14 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn leases(&self) -> Result<Vec<i64>, Error> {
+    pub async fn leases(&self) -> Result<Vec<LeaseId>, Error> {
         let send = |channel, request| async move { leases(channel).lease_leases(request).await };
         let response = self.read(LeaseLeasesRequest {}, send).await?;
-        Ok(response.leases.into_iter().map(|lease| lease.id).collect())
+        Ok(response
+            .leases
+            .iter()
+            .filter_map(|lease| LeaseId::new(lease.id))
+            .collect())
     }
 }
 
@@ -177,7 +194,7 @@ impl Client {
 #[derive(Debug)]
 pub struct Lease {
     client: Client,
-    id: i64,
+    id: LeaseId,
     /// The earliest time at which the lease can expire.
     expiry: watch::Receiver<Instant>,
     _renewal: Task,
@@ -185,7 +202,7 @@ pub struct Lease {
 
 impl Lease {
     /// The lease ID. IDs are never reused.
-    pub fn id(&self) -> i64 {
+    pub fn id(&self) -> LeaseId {
         self.id
     }
 
@@ -219,7 +236,7 @@ impl Lease {
 }
 
 /// Keeps a lease alive until it is lost.
-async fn renew(client: Client, id: i64, mut ttl: Duration, expiry: watch::Sender<Instant>) {
+async fn renew(client: Client, id: LeaseId, mut ttl: Duration, expiry: watch::Sender<Instant>) {
     let mut next = Instant::now() + ttl / KEEP_ALIVES_PER_TTL;
     loop {
         sleep_until(next).await;
@@ -234,12 +251,12 @@ async fn renew(client: Client, id: i64, mut ttl: Duration, expiry: watch::Sender
             }
             Ok(Err(error)) if error.is_transient() => next = Instant::now() + RETRY_DELAY,
             Ok(Err(error)) => {
-                tracing::warn!("lost lease {id:x}: {error}");
+                tracing::warn!("lost lease {id}: {error:#}");
                 expiry.send_replace(sent_at);
                 return;
             }
             Err(_) => {
-                tracing::warn!("timed out renewing lease {id:x}");
+                tracing::warn!("timed out renewing lease {id}");
                 return;
             }
         }
@@ -256,6 +273,10 @@ async fn keep_alive(
     let response = responses.into_inner().message().await?;
     let response = response.ok_or_else(|| Status::unavailable("the server closed the stream"))?;
     Ok(Response::new(response))
+}
+
+fn not_found(id: LeaseId) -> Error {
+    Error::new(ErrorKind::LeaseNotFound, format!("lease {id} not found"))
 }
 
 fn leases(channel: Channel) -> LeaseClient<Channel> {

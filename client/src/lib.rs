@@ -9,10 +9,10 @@
 //!
 //! let mut watch = client.list_and_watch(Keys::prefix("config/"));
 //! loop {
-//!     match watch.next().await? {
+//!     match watch.recv().await? {
 //!         Update::State { kvs, .. } => println!("{} keys", kvs.len()),
 //!         Update::Changes(events) => println!("{} changes", events.len()),
-//!         Update::Progress(_) => {}
+//!         _ => {}
 //!     }
 //! }
 //! # }
@@ -21,19 +21,21 @@
 //! | task | API |
 //! |---|---|
 //! | read and write keys | [`Client::get`], [`list`](Client::list), [`put`](Client::put), [`delete`](Client::delete), [`txn`](Client::txn) |
+//! | typed values, compare-and-swap | [`Client::get_json`], [`put_json`](Client::put_json), [`update_json`](Client::update_json) |
+//! | confine a client to a key prefix | [`Client::namespace`] |
 //! | watch for changes | [`Client::watch`], [`list_and_watch`](Client::list_and_watch) |
-//! | cache a prefix as Rust types | [`Client::cache`] |
+//! | cache a prefix as Rust types | [`Client::cache`], [`Cache::index`] |
 //! | reconcile desired and actual state | [`Controller`] |
 //! | distributed locks and leader election | [`Client::lock`], [`campaign`](Client::campaign) |
 //! | ephemeral keys | [`Client::lease`] |
-//! | TLS, credentials, timeouts | [`Options`] |
+//! | TLS, credentials, timeouts | [`Options`], [`Client::from_env`] |
 //! | cluster administration | [`Client::member_list`], [`status`](Client::status), [`snapshot`](Client::snapshot), [`user_add`](Client::user_add) |
 //! | Kubernetes objects | `kube` (feature `kube`): a `kube::Client` with failover between members |
 //!
 //! # Guarantees
 //!
-//! - **Writes are never retried** unless the previous attempt is known to have had no effect. If the response is lost,
-//!   you get [`Error::Unknown`]. [`Error::outcome`] reports for any error whether the request was applied.
+//! - **Writes are never retried** unless the previous attempt is known to have had no effect. [`Error::outcome`]
+//!   reports for any error whether the request was applied. If the response is lost, it is [`Outcome::Unknown`].
 //! - **Reads fail over between members** until [`Options::request_timeout`] expires.
 //! - **Watches deliver every event exactly once**, across disconnects, leader changes and restarts. If the history is
 //!   no longer available, they deliver the current state and a [`ResyncReason`].
@@ -45,9 +47,9 @@
 //!
 //! # Dependencies
 //!
-//! `tonic` and `holdfast-proto` (gRPC and its messages), `tokio`, `futures-util` (concurrent requests), `bytes`
-//! (zero-copy keys and values), `serde` and `serde_json` (typed values), `thiserror`, and `tracing` (logs of background
-//! activity). Only `bytes`, `serde` and the `Stream` trait appear in the public API.
+//! Only `bytes`, `serde`, tokio's `AsyncWrite` and the `Stream` trait appear in the public API, and `kube` with its
+//! feature.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod auth;
 mod balancer;
@@ -56,7 +58,9 @@ mod client;
 mod cluster;
 mod controller;
 mod election;
+mod env;
 mod error;
+mod json;
 mod keys;
 #[cfg(feature = "kube")]
 mod kubernetes;
@@ -64,29 +68,36 @@ mod kv;
 mod lease;
 mod lock;
 mod name_queue;
+mod namespace;
 mod options;
-#[doc(hidden)]
-pub mod raw;
 mod session;
 mod stream;
 mod task;
 mod txn;
+mod types;
 mod watch;
-mod work_queue;
 
 pub use auth::{Access, Permission};
-pub use cache::{Cache, Changes, Entry, View};
+pub use cache::{Cache, Changes, Index, View};
 pub use client::Client;
 pub use cluster::{Alarm, AlarmType, HashKv, Member, Status};
-pub use controller::{Controller, Item};
+pub use controller::{Action, Controller, Failure, Item, Metrics};
 pub use election::Leaders;
-pub use error::{Code, Error, Outcome};
+pub use error::{Error, ErrorKind, Outcome};
+pub use json::Entry;
 pub use keys::Keys;
 #[cfg(feature = "kube")]
-pub use kubernetes::kube;
-pub use kv::{DeleteResponse, KeyValue, List, ListOptions, Order, PutOptions, PutResponse};
+pub use kubernetes::{kube, kube_from_config};
+pub use kv::{
+    DeleteOptions, DeleteResponse, KeyValue, List, ListOptions, Order, PutOptions, PutResponse,
+};
 pub use lease::{Lease, LeaseStatus};
 pub use lock::Lock;
-pub use options::{Credentials, Endpoints, Options, Tls};
+pub use options::{Endpoints, Options};
 pub use txn::{Compare, CompareOp, Op, OpResponse, Txn, TxnResponse};
-pub use watch::{Event, EventType, ResyncReason, Update, Watch, WatchOptions};
+pub use types::{FencingToken, LeaseId, MemberId, Revision};
+pub use watch::{Event, ResyncReason, Update, Watch, WatchOptions};
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -11,11 +11,12 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use tokio::time::sleep;
 
 use crate::client::Client;
-use crate::error::{Code, Error};
+use crate::error::{Error, ErrorKind};
 use crate::keys::{Keys, bytes};
 use crate::kv::{ListOptions, Order, PutOptions, range_request, revision};
 use crate::lease::Lease;
 use crate::txn::{Compare, CompareOp, Op, OpResponse, Txn};
+use crate::types::{FencingToken, LeaseId, Revision};
 use crate::watch::{Update, WatchOptions};
 
 /// The delay after a failed attempt.
@@ -52,7 +53,7 @@ pub struct Lock {
     client: Client,
     lease: Lease,
     key: Bytes,
-    token: i64,
+    token: Revision,
 }
 
 impl Client {
@@ -81,7 +82,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if the cluster was unreachable for longer than `ttl`; see [`Error`] for the rest.
+    /// [`ErrorKind::LeaseLost`] if the cluster was unreachable for longer than `ttl`; see [`Error`] for the rest.
     pub async fn lock(&self, name: impl Into<Vec<u8>>, ttl: Duration) -> Result<Lock, Error> {
         self.campaign(name, "", ttl).await
     }
@@ -101,7 +102,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if the cluster was unreachable for longer than `ttl`; see [`Error`] for the rest.
+    /// [`ErrorKind::LeaseLost`] if the cluster was unreachable for longer than `ttl`; see [`Error`] for the rest.
     pub async fn campaign(
         &self,
         name: impl Into<Vec<u8>>,
@@ -120,12 +121,12 @@ impl Client {
         prefix: &[u8],
         value: Bytes,
         lease: &Lease,
-    ) -> Result<(Bytes, i64), Error> {
-        let id = format!("{:x}", lease.id());
+    ) -> Result<(Bytes, Revision), Error> {
+        let id = lease.id().to_string();
         let key = Bytes::from([prefix, id.as_bytes()].concat());
         tokio::select! {
             token = self.wait_for_turn(prefix, &key, &value, lease.id()) => Ok((key, token?)),
-            () = lease.lost() => Err(Error::LeaseLost),
+            () = lease.lost() => Err(Error::lease_lost()),
         }
     }
 
@@ -137,8 +138,8 @@ impl Client {
         prefix: &[u8],
         key: &Bytes,
         value: &Bytes,
-        lease: i64,
-    ) -> Result<i64, Error> {
+        lease: LeaseId,
+    ) -> Result<Revision, Error> {
         let mut enqueued = None;
         loop {
             let attempt = match enqueued {
@@ -163,12 +164,9 @@ impl Client {
         prefix: &[u8],
         key: &Bytes,
         value: &Bytes,
-        lease: i64,
-    ) -> Result<(i64, bool), Error> {
-        let options = PutOptions {
-            lease,
-            ..PutOptions::default()
-        };
+        lease: LeaseId,
+    ) -> Result<(Revision, bool), Error> {
+        let options = PutOptions::new().lease(lease);
         let first = Op::get_with(Keys::prefix(prefix), first_create());
         let join = Txn::new()
             .when(Compare::missing(key.clone()))
@@ -189,37 +187,32 @@ impl Client {
     }
 
     /// Waits until all earlier keys have been deleted.
-    async fn wait(&self, prefix: &[u8], key: &Bytes, token: i64) -> Result<(), Error> {
-        let options = ListOptions {
-            order: Order::NewestFirst,
-            ..first_create()
-        };
+    async fn wait(&self, prefix: &[u8], key: &Bytes, token: Revision) -> Result<(), Error> {
+        let options = ListOptions::new().order(Order::NewestFirst).limit(1);
         let earlier = RangeRequest {
-            max_create_revision: token - 1,
+            max_create_revision: token.get() - 1,
             ..range_request(Keys::prefix(prefix), options)
         };
         loop {
             let found = self.range(earlier.clone()).await?;
             let Some(next) = found.kvs.first() else { break };
-            let deletions = WatchOptions {
-                start_revision: revision(&found.header) + 1,
-                no_put: true,
-                ..WatchOptions::default()
-            };
+            let deletions = WatchOptions::new()
+                .start_revision(revision(&found.header).next())
+                .no_put();
             let mut watch = self.watch_with(next.key.clone(), deletions).await?;
             // A deletion or a resync ends the wait, and the queue is checked again.
-            while let Update::Progress(_) = watch.next().await? {}
+            while let Update::Progress(_) = watch.recv().await? {}
         }
         // The lease may have expired in the meantime, deleting the key.
         match self.get(key.clone()).await? {
             Some(kv) if kv.create_revision == token => Ok(()),
-            _ => Err(Error::LeaseLost),
+            _ => Err(Error::lease_lost()),
         }
     }
 }
 
 impl Lock {
-    pub(crate) fn new(client: &Client, lease: Lease, key: Bytes, token: i64) -> Lock {
+    pub(crate) fn new(client: &Client, lease: Lease, key: Bytes, token: Revision) -> Lock {
         Lock {
             client: client.clone(),
             lease,
@@ -228,10 +221,9 @@ impl Lock {
         }
     }
 
-    /// Returns a token that is greater than that of every previous holder. It is the create revision of the lock's key,
-    /// so it can go backwards if the cluster is restored from a snapshot.
-    pub fn fencing_token(&self) -> i64 {
-        self.token
+    /// Returns a token that is greater than that of every previous holder.
+    pub fn fencing_token(&self) -> FencingToken {
+        FencingToken(self.token)
     }
 
     /// The key that represents the lock.
@@ -257,17 +249,14 @@ impl Lock {
     /// Updates the leader's value without a new election.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if this process is no longer the leader; see [`Error`] for the rest.
+    /// [`ErrorKind::LeaseLost`] if this process is no longer the leader; see [`Error`] for the rest.
     pub async fn proclaim(&self, value: impl Into<Vec<u8>>) -> Result<(), Error> {
-        let options = PutOptions {
-            lease: self.lease.id(),
-            ..PutOptions::default()
-        };
+        let options = PutOptions::new().lease(self.lease.id());
         let put = Op::put_with(self.key.clone(), value, options);
         let response = self.client.txn(Txn::new().when(self.held()).and_then(put));
         match response.await {
             Ok(response) if response.succeeded => Ok(()),
-            Ok(_) => Err(Error::LeaseLost),
+            Ok(_) => Err(Error::lease_lost()),
             Err(error) => Err(map_lease_not_found(error)),
         }
     }
@@ -275,21 +264,18 @@ impl Lock {
     /// Releases the lock or resigns leadership.
     ///
     /// # Errors
-    /// [`Error::LeaseLost`] if the lock may already have been lost. After any other error, the lock is released when
+    /// [`ErrorKind::LeaseLost`] if the lock may already have been lost. After any other error, the lock is released when
     /// its lease expires.
     pub async fn unlock(self) -> Result<(), Error> {
         self.lease.revoke().await.map_err(map_lease_not_found)
     }
 }
 
-/// Maps "lease not found" to [`Error::LeaseLost`].
+/// Maps "lease not found" to [`ErrorKind::LeaseLost`].
 fn map_lease_not_found(error: Error) -> Error {
-    match error {
-        Error::Rejected {
-            code: Code::NotFound,
-            ..
-        } => Error::LeaseLost,
-        error => error,
+    match error.kind() {
+        ErrorKind::LeaseNotFound => Error::lease_lost(),
+        _ => error,
     }
 }
 
@@ -302,9 +288,5 @@ pub(crate) fn key_prefix(name: impl Into<Vec<u8>>) -> Vec<u8> {
 
 /// Returns list options that select the first key in a queue.
 pub(crate) fn first_create() -> ListOptions {
-    ListOptions {
-        limit: 1,
-        order: Order::OldestFirst,
-        ..ListOptions::default()
-    }
+    ListOptions::new().order(Order::OldestFirst).limit(1)
 }

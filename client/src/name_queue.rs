@@ -1,16 +1,18 @@
 //! A deduplicating FIFO queue of names.
 
 use std::collections::{HashSet, VecDeque};
+use std::future::poll_fn;
 use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
 
-use tokio::sync::Notify;
+use futures_util::task::AtomicWaker;
 
 /// A FIFO queue of names. A name that is already queued keeps its position, so the length is bounded by the number of
 /// distinct names.
 #[derive(Debug, Default)]
 pub(crate) struct NameQueue {
     waiting: Mutex<Waiting>,
-    notify: Notify,
+    waker: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
@@ -29,17 +31,17 @@ impl NameQueue {
             }
         }
         drop(waiting);
-        self.notify.notify_one();
+        self.waker.wake();
     }
 
     /// Waits for the next name. Supports a single consumer, and is cancel safe.
     pub(crate) async fn next(&self) -> String {
-        loop {
-            if let Some(name) = self.take() {
-                return name;
-            }
-            self.notify.notified().await;
-        }
+        poll_fn(|context| self.poll_next(context)).await
+    }
+
+    pub(crate) fn poll_next(&self, context: &mut Context<'_>) -> Poll<String> {
+        self.waker.register(context.waker());
+        self.take().map_or(Poll::Pending, Poll::Ready)
     }
 
     fn take(&self) -> Option<String> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::error::{Error, chain};
+use crate::error::{Error, ErrorKind};
 
 /// The HTTP/2 stream window. It is large, so that a big list does not stall on window updates.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -13,41 +13,32 @@ const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// everything else on the connection, including lease keep-alives.
 const CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 
+/// Longer timeouts could overflow a deadline.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
 /// Options for connecting to a cluster.
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use holdfast_client::{Credentials, Options, Tls};
+/// use holdfast_client::Options;
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let options = Options {
-///     tls: Tls {
-///         ca: std::fs::read("ca.crt")?,
-///         ..Tls::default()
-///     },
-///     credentials: Credentials::password("ann", "secret"),
-///     request_timeout: Duration::from_secs(5),
-///     ..Options::default()
-/// };
+/// let options = Options::new()
+///     .ca_certificate(tokio::fs::read("ca.crt").await?)
+///     .password("ann", "secret")
+///     .request_timeout(Duration::from_secs(5));
 /// let client = options.connect(["https://10.0.0.1:2379", "https://10.0.0.2:2379"]).await?;
 /// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
 pub struct Options {
-    /// The certificates for `https` endpoints.
-    pub tls: Tls,
-    /// The credentials to authenticate with.
-    pub credentials: Credentials,
-    /// The timeout for connecting and reconnecting. The default is 3 s.
-    pub connect_timeout: Duration,
-    /// The timeout for a request, including retries. The default is 10 s, longer than the server's 7 s write timeout,
-    /// so that the more specific error comes from the server.
-    pub request_timeout: Duration,
-    /// The HTTP/2 keep-alive interval. A connection with active streams is pinged after receiving nothing for this
-    /// long, and closed if the ping is not acknowledged within half that time. This lets a watch fail over from a host
-    /// that has lost power. The default is 10 s. etcd closes connections that ping more often than every 5 s.
-    pub keep_alive: Duration,
+    tls: Tls,
+    pub(crate) credentials: Credentials,
+    connect_timeout: Duration,
+    pub(crate) request_timeout: Duration,
+    keep_alive: Duration,
 }
 
 impl Default for Options {
@@ -63,7 +54,58 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Builds the transport configuration for one endpoint.
+    /// Returns the default options.
+    pub fn new() -> Options {
+        Options::default()
+    }
+
+    /// Trusts this CA (PEM) instead of the system's trust store. Endpoints without a scheme then use `https`.
+    pub fn ca_certificate(mut self, pem: impl Into<Vec<u8>>) -> Options {
+        self.tls.ca = pem.into();
+        self
+    }
+
+    /// Sets the client certificate and its private key (PEM), for mutual TLS.
+    pub fn identity(mut self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Options {
+        self.tls.certificate = certificate.into();
+        self.tls.key = key.into();
+        self
+    }
+
+    /// Authenticates with a user name and password, and again whenever the token expires.
+    pub fn password(mut self, name: impl Into<String>, password: impl Into<String>) -> Options {
+        self.credentials = Credentials::password(name, password);
+        self
+    }
+
+    /// Authenticates with a token, which the client does not renew.
+    pub fn token(mut self, token: impl Into<String>) -> Options {
+        self.credentials = Credentials::Token(token.into());
+        self
+    }
+
+    /// Sets the timeout for connecting and reconnecting. The default is 3 s.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Options {
+        self.connect_timeout = timeout.min(MAX_TIMEOUT);
+        self
+    }
+
+    /// Sets the timeout for a request, including retries. The default is 10 s, longer than the server's 7 s write
+    /// timeout, so that the more specific error comes from the server.
+    pub fn request_timeout(mut self, timeout: Duration) -> Options {
+        self.request_timeout = timeout.min(MAX_TIMEOUT);
+        self
+    }
+
+    /// Sets the HTTP/2 keep-alive interval. A connection with active streams is pinged after receiving nothing for this
+    /// long, and closed if the ping is not acknowledged within half that time. This lets a watch fail over from a host
+    /// that has lost power. The default is 10 s. etcd closes connections that ping more often than every 5 s.
+    pub fn keep_alive(mut self, interval: Duration) -> Options {
+        self.keep_alive = interval.min(MAX_TIMEOUT);
+        self
+    }
+
+    /// Builds the transport configuration for one endpoint. Blocks while it loads the system's trust store.
     pub(crate) fn transport(&self, endpoint: &str) -> Result<Endpoint, Error> {
         let url = self.url(endpoint);
         let is_secure = url.starts_with("https:");
@@ -74,11 +116,9 @@ impl Options {
                 Ok(transport)
             }
         });
-        let transport = transport.map_err(|error| Error::Config {
-            message: chain(
-                &format!("invalid endpoint {endpoint:?} or TLS configuration"),
-                &error,
-            ),
+        let transport = transport.map_err(|error| {
+            let message = format!("invalid endpoint {endpoint:?} or TLS configuration");
+            Error::new(ErrorKind::Config, message).with_source(error)
         })?;
         Ok(transport
             .connect_timeout(self.connect_timeout)
@@ -103,13 +143,10 @@ impl Options {
 
 /// TLS certificates in PEM format, as used by etcdctl.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Tls {
-    /// The CA that signed the server certificates. If empty, the system's trust store is used.
-    pub ca: Vec<u8>,
-    /// The client certificate, for mutual TLS.
-    pub certificate: Vec<u8>,
-    /// The private key of the client certificate.
-    pub key: Vec<u8>,
+struct Tls {
+    ca: Vec<u8>,
+    certificate: Vec<u8>,
+    key: Vec<u8>,
 }
 
 impl fmt::Debug for Tls {
@@ -135,24 +172,18 @@ impl Tls {
 
 /// The credentials of a client. None are needed if a client certificate identifies the user.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub enum Credentials {
-    /// No credentials.
+pub(crate) enum Credentials {
     #[default]
     None,
-    /// A user name and password. The client authenticates again whenever its token expires.
     Password {
-        /// The user name.
         name: String,
-        /// The password.
         password: String,
     },
-    /// A bearer token, which the client does not renew.
     Token(String),
 }
 
 impl Credentials {
-    /// Creates password credentials.
-    pub fn password(name: impl Into<String>, password: impl Into<String>) -> Credentials {
+    pub(crate) fn password(name: impl Into<String>, password: impl Into<String>) -> Credentials {
         Credentials::Password {
             name: name.into(),
             password: password.into(),
@@ -231,15 +262,9 @@ mod tests {
 
     #[test]
     fn debug_output_omits_secrets() {
-        let options = Options {
-            tls: Tls {
-                certificate: b"SECRET".to_vec(),
-                key: b"SECRET".to_vec(),
-                ..Tls::default()
-            },
-            credentials: Credentials::password("ann", "SECRET"),
-            ..Options::default()
-        };
+        let options = Options::new()
+            .identity("SECRET", "SECRET")
+            .password("ann", "SECRET");
         let printed = format!("{options:?} {:?}", Credentials::Token("SECRET".to_owned()));
         assert!(
             printed.contains("ann") && !printed.contains("SECRET"),
@@ -251,13 +276,7 @@ mod tests {
     fn scheme_defaults_to_https_with_tls_options() {
         let open = Options::default();
         assert_eq!(open.url("a:1"), "http://a:1");
-        let secure = Options {
-            tls: Tls {
-                ca: b"certificate".to_vec(),
-                ..Tls::default()
-            },
-            ..Options::default()
-        };
+        let secure = Options::new().ca_certificate("certificate");
         assert_eq!(secure.url("a:1"), "https://a:1");
         assert_eq!(secure.url("http://a:1"), "http://a:1");
     }
@@ -265,6 +284,6 @@ mod tests {
     #[test]
     fn invalid_endpoint_is_a_config_error() {
         let error = Options::default().transport("not an address");
-        assert!(matches!(error, Err(Error::Config { .. })), "{error:?}");
+        assert_eq!(error.unwrap_err().kind(), ErrorKind::Config);
     }
 }

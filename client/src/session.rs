@@ -10,7 +10,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::options::Credentials;
 
 /// The gRPC metadata key for the token.
@@ -46,8 +46,8 @@ impl fmt::Debug for Session {
 impl Session {
     pub(crate) fn new(credentials: Credentials) -> Result<Session, Error> {
         let token = match &credentials {
-            Credentials::Token(token) => Some(token.parse().map_err(|_| Error::Config {
-                message: "the token contains invalid characters".to_owned(),
+            Credentials::Token(token) => Some(token.parse().map_err(|_| {
+                Error::new(ErrorKind::Config, "the token contains invalid characters")
             })?),
             _ => None,
         };
@@ -89,11 +89,11 @@ impl Session {
         if current.is_some() && current.as_ref() != failed {
             return Ok(());
         }
-        self.log_in(channel).await
+        self.authenticate(channel).await
     }
 
     /// Authenticates with one member and stores the token.
-    pub(crate) async fn log_in(&self, channel: Channel) -> Result<(), Status> {
+    pub(crate) async fn authenticate(&self, channel: Channel) -> Result<(), Status> {
         let Credentials::Password { name, password } = &self.credentials else {
             return Ok(());
         };

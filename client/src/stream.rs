@@ -1,15 +1,13 @@
 //! A single watch on a single gRPC stream. Reconnecting is handled in `watch.rs`.
 
-use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::{Stream as _, stream};
 use holdfast_proto::etcd::etcdserverpb::watch_client::WatchClient;
-use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{
-    ResponseHeader, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
 use holdfast_proto::etcd::mvccpb::Event;
 use tokio::sync::mpsc;
@@ -18,91 +16,55 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 use crate::client::MAX_MESSAGE_BYTES;
-use crate::keys::Keys;
-use crate::kv::revision;
 use crate::session::Session;
 
 /// The capacity of a stream's outgoing request queue.
 const REQUEST_QUEUE_CAPACITY: usize = 8;
 
-/// Options for a watch stream. The default reports every change from now on.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StreamOptions {
-    /// The first revision to report, or 0 for the next one. It may be in the future.
-    pub start_revision: i64,
-    /// Includes the previous version of the key in each event.
-    pub prev_kv: bool,
-    /// Filters out put events.
-    pub no_put: bool,
-    /// Filters out delete events.
-    pub no_delete: bool,
-    /// Asks the server for periodic progress notifications.
-    pub progress_notify: bool,
-    /// Allows the server to split large responses into fragments. The client reassembles each revision.
-    pub fragment: bool,
-    /// Fails the stream when the member loses its leader, instead of waiting.
-    pub require_leader: bool,
-}
-
-impl From<i64> for StreamOptions {
-    /// Reports every change starting at this revision.
-    fn from(start_revision: i64) -> StreamOptions {
-        StreamOptions {
-            start_revision,
-            ..StreamOptions::default()
-        }
-    }
-}
-
 /// The events of one or more complete revisions.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Batch {
+pub(crate) struct Batch {
     /// Every change up to this revision has been delivered.
-    pub revision: i64,
+    pub(crate) revision: i64,
     /// Ordered by revision, then by order within the transaction. Empty for a progress notification.
-    pub events: Vec<Event>,
+    pub(crate) events: Vec<Event>,
 }
 
 /// Why a stream ended or could not be opened.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum StreamError {
+#[derive(Debug)]
+pub(crate) enum StreamError {
     /// The server canceled the watch. The reason may be empty.
-    #[error("the server canceled the watch: {0}")]
     Canceled(String),
-    /// The watch needs history before this revision, which has been compacted.
-    #[error("the watch needs history before revision {0}, which has been compacted")]
-    Compacted(i64),
+    /// The watch needs history that has been compacted.
+    Compacted,
     /// The connection or the server failed.
-    #[error("the watch stream failed: {}", .0.message())]
     Rpc(Status),
 }
 
 /// A watch that the server has accepted. Dropping it cancels the watch.
 ///
 /// - Every event is delivered once and in order, and a revision is never split across batches.
-/// - Flow control limits the server to the pace of [`next`](Stream::next), plus the stream's window.
+/// - Flow control limits the server to the pace of the caller, plus the stream's window.
 #[derive(Debug)]
-pub struct Stream {
+pub(crate) struct Stream {
     requests: mpsc::Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
-    created: ResponseHeader,
     last_revision: i64,
     /// The events of a revision that is still incomplete.
     fragments: Vec<Event>,
 }
 
 impl Stream {
-    /// Opens a stream. No change after the server's creation response is missed.
+    /// Opens a stream, which fails if its member loses the leader. `create` must have a start revision.
     pub(crate) async fn open(
         channel: &Channel,
         session: &Session,
-        keys: &Keys,
-        options: &StreamOptions,
+        create: &WatchCreateRequest,
         open_timeout: Duration,
     ) -> Result<Stream, StreamError> {
         let opening = async {
             let token = session.token();
-            let opened = Stream::open_once(channel, session, keys, options).await;
+            let opened = Stream::open_once(channel, session, create).await;
             let is_token_expired = match &opened {
                 Err(StreamError::Canceled(message)) => session.is_token_expired(message),
                 Err(StreamError::Rpc(status)) => session.is_token_expired(status.message()),
@@ -113,7 +75,7 @@ impl Stream {
             }
             let renewed = session.renew(channel.clone(), token.as_ref()).await;
             renewed.map_err(StreamError::Rpc)?;
-            Stream::open_once(channel, session, keys, options).await
+            Stream::open_once(channel, session, create).await
         };
         match tokio::time::timeout(open_timeout, opening).await {
             Ok(opened) => opened,
@@ -126,20 +88,17 @@ impl Stream {
     async fn open_once(
         channel: &Channel,
         session: &Session,
-        keys: &Keys,
-        options: &StreamOptions,
+        create: &WatchCreateRequest,
     ) -> Result<Stream, StreamError> {
         let (requests, mut queue) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
-        let create = RequestUnion::CreateRequest(create_request(keys.clone(), options));
+        let request = RequestUnion::CreateRequest(create.clone());
         // Queued before the call, because some servers send no headers until they have read a request.
         requests
-            .try_send(wrap(create))
+            .try_send(wrap(request))
             .expect("a new channel is open and has capacity");
         let mut call = session.request(stream::poll_fn(move |context| queue.poll_recv(context)));
-        if options.require_leader {
-            let yes = MetadataValue::from_static("true");
-            call.metadata_mut().insert("hasleader", yes);
-        }
+        let yes = MetadataValue::from_static("true");
+        call.metadata_mut().insert("hasleader", yes);
         let mut service =
             WatchClient::new(channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let responses = service.watch(call).await.map_err(StreamError::Rpc)?;
@@ -149,31 +108,15 @@ impl Stream {
         if created.canceled || !created.created {
             return Err(StreamError::from_wire(created));
         }
-        let header = created.header.unwrap_or_default();
-        let last_revision = if options.start_revision > 0 {
-            options.start_revision - 1
-        } else {
-            header.revision
-        };
         Ok(Stream {
             requests,
             responses,
-            created: header,
-            last_revision,
+            last_revision: create.start_revision - 1,
             fragments: Vec::new(),
         })
     }
 
-    /// Waits for the next batch of events or progress notification.
-    ///
-    /// This method is cancel safe.
-    ///
-    /// # Errors
-    /// Returns why the stream ended. No further batches follow.
-    pub async fn next(&mut self) -> Result<Batch, StreamError> {
-        poll_fn(|context| self.poll_next(context)).await
-    }
-
+    /// Polls for the next batch of events or progress notification. No batch follows an error.
     pub(crate) fn poll_next(
         &mut self,
         context: &mut Context<'_>,
@@ -196,26 +139,17 @@ impl Stream {
 
     /// Requests a progress notification, an empty [`Batch`]. The server ignores this while the watch is behind, so
     /// retry later.
-    pub fn request_progress(&self) {
+    pub(crate) fn request_progress(&self) {
         let request = RequestUnion::ProgressRequest(WatchProgressRequest {});
-        // A full queue already holds progress requests, and a closed stream is reported by `next`.
+        // A full queue already holds progress requests, and a closed stream is reported by `poll_next`.
         let _ = self.requests.try_send(wrap(request));
-    }
-
-    /// The header of the response that created the watch.
-    pub fn created(&self) -> &ResponseHeader {
-        &self.created
-    }
-
-    /// The revision up to which all events have been delivered. To resume, watch from the next revision.
-    pub fn last_revision(&self) -> i64 {
-        self.last_revision
     }
 
     /// Buffers a response and returns the revisions that are now complete, if any.
     fn take(&mut self, mut response: WatchResponse) -> Option<Batch> {
         if self.fragments.is_empty() && response.events.is_empty() {
-            self.last_revision = self.last_revision.max(revision(&response.header));
+            let revision = response.header.map_or(0, |header| header.revision);
+            self.last_revision = self.last_revision.max(revision);
             return Some(Batch {
                 revision: self.last_revision,
                 events: Vec::new(),
@@ -249,7 +183,7 @@ impl Stream {
 impl StreamError {
     fn from_wire(response: WatchResponse) -> StreamError {
         if response.compact_revision > 0 {
-            StreamError::Compacted(response.compact_revision)
+            StreamError::Compacted
         } else {
             StreamError::Canceled(response.cancel_reason)
         }
@@ -261,30 +195,8 @@ fn stream_closed() -> Status {
 }
 
 /// Returns the revision of an event.
-pub(crate) fn event_revision(event: &Event) -> i64 {
+fn event_revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
-}
-
-fn create_request(keys: Keys, options: &StreamOptions) -> WatchCreateRequest {
-    let (key, range_end) = keys.into_wire();
-    let filters = [
-        (options.no_put, FilterType::Noput),
-        (options.no_delete, FilterType::Nodelete),
-    ];
-    WatchCreateRequest {
-        key,
-        range_end,
-        start_revision: options.start_revision,
-        progress_notify: options.progress_notify,
-        filters: filters
-            .into_iter()
-            .filter(|(is_on, _)| *is_on)
-            .map(|(_, filter)| filter.into())
-            .collect(),
-        prev_kv: options.prev_kv,
-        watch_id: 0,
-        fragment: options.fragment,
-    }
 }
 
 fn wrap(request: RequestUnion) -> WatchRequest {

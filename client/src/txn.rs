@@ -9,9 +9,10 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::keys::{Keys, bytes};
 use crate::kv::{
-    DeleteResponse, KeyValue, List, ListOptions, PutOptions, PutResponse, delete_request, kv,
-    put_request, range_request, revision,
+    DeleteOptions, DeleteResponse, KeyValue, List, ListOptions, PutOptions, PutResponse,
+    delete_request, kv, put_request, range_request, revision,
 };
+use crate::types::{LeaseId, Revision};
 
 /// A transaction builder.
 ///
@@ -83,8 +84,8 @@ pub enum CompareOp {
     NotEqual,
 }
 
-/// A condition on a key, or on every key in a range. For a missing key, the revisions, version and lease are 0, and
-/// every value comparison is false.
+/// A condition on a key, or on every key in a range. The revisions of a missing key are less than any
+/// revision, its version is 0, it has no lease, and every comparison of its value is false.
 ///
 /// ```no_run
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
@@ -107,24 +108,29 @@ impl Compare {
 
     /// Holds if the key does not exist.
     pub fn missing(key: impl Into<Keys>) -> Compare {
-        Compare::create_revision(key, CompareOp::Equal, 0)
+        Compare::version(key, CompareOp::Equal, 0)
+    }
+
+    /// Holds if the key exists.
+    pub fn exists(key: impl Into<Keys>) -> Compare {
+        Compare::version(key, CompareOp::Greater, 0)
     }
 
     /// Compares the revision of the last write.
-    pub fn mod_revision(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
-        let operand = TargetUnion::ModRevision(operand);
+    pub fn mod_revision(keys: impl Into<Keys>, op: CompareOp, operand: Revision) -> Compare {
+        let operand = TargetUnion::ModRevision(operand.get());
         Compare::new(keys.into(), op, CompareTarget::Mod, operand)
     }
 
     /// Compares the revision that created the key.
-    pub fn create_revision(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
-        let operand = TargetUnion::CreateRevision(operand);
+    pub fn create_revision(keys: impl Into<Keys>, op: CompareOp, operand: Revision) -> Compare {
+        let operand = TargetUnion::CreateRevision(operand.get());
         Compare::new(keys.into(), op, CompareTarget::Create, operand)
     }
 
     /// Compares the number of writes since creation.
-    pub fn version(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
-        let operand = TargetUnion::Version(operand);
+    pub fn version(keys: impl Into<Keys>, op: CompareOp, operand: u64) -> Compare {
+        let operand = TargetUnion::Version(operand.try_into().unwrap_or(i64::MAX));
         Compare::new(keys.into(), op, CompareTarget::Version, operand)
     }
 
@@ -135,8 +141,8 @@ impl Compare {
     }
 
     /// Compares the lease.
-    pub fn lease(keys: impl Into<Keys>, op: CompareOp, operand: i64) -> Compare {
-        let operand = TargetUnion::Lease(operand);
+    pub fn lease(keys: impl Into<Keys>, op: CompareOp, operand: Option<LeaseId>) -> Compare {
+        let operand = TargetUnion::Lease(operand.map_or(0, LeaseId::get));
         Compare::new(keys.into(), op, CompareTarget::Lease, operand)
     }
 
@@ -164,7 +170,7 @@ impl Compare {
 /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
 /// use holdfast_client::{Op, OpResponse, Txn};
 ///
-/// let swap = Txn::new().and_then(Op::take("old")).and_then(Op::put("new", "1"));
+/// let swap = Txn::new().and_then(Op::delete("old")).and_then(Op::put("new", "1"));
 /// if let [OpResponse::Delete(old), _] = &client.txn(swap).await?.responses[..] {
 ///     println!("{} keys were there", old.deleted);
 /// }
@@ -198,17 +204,14 @@ impl Op {
 
     /// Deletes keys.
     pub fn delete(keys: impl Into<Keys>) -> Op {
-        Op::new(Request::RequestDeleteRange(delete_request(
-            keys.into(),
-            false,
-        )))
+        Op::delete_with(keys, DeleteOptions::new())
     }
 
-    /// Deletes keys and returns their previous values.
-    pub fn take(keys: impl Into<Keys>) -> Op {
+    /// Deletes keys with options.
+    pub fn delete_with(keys: impl Into<Keys>, options: DeleteOptions) -> Op {
         Op::new(Request::RequestDeleteRange(delete_request(
             keys.into(),
-            true,
+            options,
         )))
     }
 
@@ -226,17 +229,19 @@ impl Op {
 
 /// The result of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TxnResponse {
-    /// The revision of the transaction, or the current revision if it changed nothing. 0 for a nested transaction.
-    pub revision: i64,
+    /// The revision of the transaction, or the current revision if it changed nothing.
+    pub revision: Revision,
     /// Whether the conditions held.
     pub succeeded: bool,
     /// The responses to the operations of the executed branch, in order.
     pub responses: Vec<OpResponse>,
 }
 
-/// The response to one operation of a transaction. Its `revision` is unset; use the transaction's.
+/// The response to one operation of a transaction. Its `revision` is that of the transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum OpResponse {
     /// The response to [`Op::get`].
     Get(List),
@@ -249,20 +254,26 @@ pub enum OpResponse {
 }
 
 impl TxnResponse {
-    fn from_wire(response: wire::TxnResponse) -> Result<TxnResponse, Error> {
+    fn from_wire(revision: Revision, response: wire::TxnResponse) -> Result<TxnResponse, Error> {
         let responses = response.responses.into_iter().map(|op| {
             Ok(match op.response {
-                Some(Response::ResponseRange(range)) => OpResponse::Get(List::from_wire(range)),
-                Some(Response::ResponsePut(put)) => OpResponse::Put(PutResponse::from_wire(put)),
-                Some(Response::ResponseDeleteRange(delete)) => {
-                    OpResponse::Delete(DeleteResponse::from_wire(delete))
+                Some(Response::ResponseRange(range)) => {
+                    OpResponse::Get(List::from_wire(revision, range))
                 }
-                Some(Response::ResponseTxn(txn)) => OpResponse::Txn(TxnResponse::from_wire(txn)?),
+                Some(Response::ResponsePut(put)) => {
+                    OpResponse::Put(PutResponse::from_wire(revision, put))
+                }
+                Some(Response::ResponseDeleteRange(delete)) => {
+                    OpResponse::Delete(DeleteResponse::from_wire(revision, delete))
+                }
+                Some(Response::ResponseTxn(txn)) => {
+                    OpResponse::Txn(TxnResponse::from_wire(revision, txn)?)
+                }
                 None => return Err(Error::protocol("missing response for an operation")),
             })
         });
         Ok(TxnResponse {
-            revision: revision(&response.header),
+            revision,
             succeeded: response.succeeded,
             responses: responses.collect::<Result<_, _>>()?,
         })
@@ -273,15 +284,18 @@ impl Client {
     /// Executes a transaction atomically. See [`Txn`].
     ///
     /// # Errors
-    /// After [`Error::Unknown`] the transaction may have been applied. A failed condition is not an error.
-    pub async fn txn(&self, txn: Txn) -> Result<TxnResponse, Error> {
+    /// After [`Outcome::Unknown`](crate::Outcome::Unknown) the transaction may have been applied. A failed condition is not an error.
+    pub async fn txn(&self, mut txn: Txn) -> Result<TxnResponse, Error> {
+        self.namespace.prefix_txn(&mut txn.request);
         let send = |channel, request| async move { kv(channel).txn(request).await };
         let response = if txn.is_read() {
             self.read(txn.request, send).await
         } else {
             self.write(txn.request, send).await
         };
-        TxnResponse::from_wire(response?)
+        let mut response = response?;
+        self.namespace.strip_txn(&mut response);
+        TxnResponse::from_wire(revision(&response.header), response)
     }
 }
 

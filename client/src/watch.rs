@@ -10,18 +10,19 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream;
-use holdfast_proto::etcd::etcdserverpb::{RangeRequest, ResponseHeader};
+use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
+use holdfast_proto::etcd::etcdserverpb::{RangeRequest, ResponseHeader, WatchCreateRequest};
 use holdfast_proto::etcd::mvccpb;
 use holdfast_proto::etcd::mvccpb::event::EventType as WireType;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::client::Client;
-use crate::error::{Code, Error};
+use crate::error::{Error, ErrorKind, Outcome};
 use crate::keys::Keys;
 use crate::kv::{KeyValue, ListOptions, range_request, revision};
-use crate::stream::{Batch, Stream, StreamError, StreamOptions};
+use crate::stream::{Batch, Stream, StreamError};
+use crate::types::Revision;
 
 /// The first reconnect is immediate. If the stream fails again without delivering anything, the backoff starts at this
 /// value and doubles.
@@ -33,33 +34,63 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of keys per page when listing the state. Each page has its own timeout, so the total size is unbounded.
 /// If a page is too large or too slow, the next attempt uses a smaller one.
-const PAGE_SIZE: i64 = 10_000;
+const PAGE_SIZE: usize = 10_000;
 
 /// Options for a watch. The default reports every change from now on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[must_use]
 pub struct WatchOptions {
-    /// The first revision to report, or 0 for the next one. If the store has not reached the preceding revision, it has
-    /// lost history, and the watch starts with [`ResyncReason::HistoryReplaced`].
-    pub start_revision: i64,
+    start_revision: Option<Revision>,
+    prev_kv: bool,
+    no_put: bool,
+    no_delete: bool,
+}
+
+impl WatchOptions {
+    /// Returns the default options.
+    pub fn new() -> WatchOptions {
+        WatchOptions::default()
+    }
+
+    /// Sets the first revision to report. If the store has not reached the preceding revision, it has lost history, and
+    /// the watch starts with [`ResyncReason::HistoryReplaced`].
+    pub fn start_revision(mut self, revision: Revision) -> WatchOptions {
+        self.start_revision = Some(revision);
+        self
+    }
+
     /// Includes the previous version of the key in each event.
-    pub prev_kv: bool,
+    pub fn prev_kv(mut self) -> WatchOptions {
+        self.prev_kv = true;
+        self
+    }
+
     /// Filters out put events.
-    pub no_put: bool,
+    pub fn no_put(mut self) -> WatchOptions {
+        self.no_put = true;
+        self
+    }
+
     /// Filters out delete events.
-    pub no_delete: bool,
+    pub fn no_delete(mut self) -> WatchOptions {
+        self.no_delete = true;
+        self
+    }
 }
 
 /// An update from a [`Watch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Update {
     /// All events of one or more revisions, in order.
     Changes(Vec<Event>),
     /// A progress notification: there are no further events up to this revision.
-    Progress(i64),
+    Progress(Revision),
     /// The current state of all watched keys. Replace any local state with it; earlier events are not delivered.
+    #[non_exhaustive]
     State {
         /// The revision of the state.
-        revision: i64,
+        revision: Revision,
         /// The keys, sorted.
         kvs: Vec<KeyValue>,
         /// Why the full state is delivered.
@@ -69,6 +100,7 @@ pub enum Update {
 
 /// Why a [`Watch`] delivers the full state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum ResyncReason {
     /// This is the initial list of [`Client::list_and_watch`].
     Initial,
@@ -79,45 +111,73 @@ pub enum ResyncReason {
 }
 
 /// A change to one key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Event {
-    /// Whether the key was written or deleted.
-    pub event_type: EventType,
-    /// The new version. For a deletion: only the key, and as `mod_revision` the revision that deleted it.
-    pub kv: KeyValue,
-    /// The previous version, if [`WatchOptions::prev_kv`] was set and the store still has it.
-    pub prev_kv: Option<KeyValue>,
-}
-
-/// The type of an [`Event`].
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub enum EventType {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Event {
     /// The key was written.
-    #[default]
-    Put,
+    #[non_exhaustive]
+    Put {
+        /// The new version.
+        kv: KeyValue,
+        /// The previous version, if [`WatchOptions::prev_kv`] was set and the store still has it.
+        prev_kv: Option<KeyValue>,
+    },
     /// The key was deleted.
-    Delete,
+    #[non_exhaustive]
+    Delete {
+        /// The key.
+        key: Bytes,
+        /// The revision of the deletion.
+        revision: Revision,
+        /// The deleted version, if [`WatchOptions::prev_kv`] was set and the store still has it.
+        prev_kv: Option<KeyValue>,
+    },
 }
 
 impl Event {
+    /// The key that changed.
+    pub fn key(&self) -> &Bytes {
+        match self {
+            Event::Put { kv, .. } => &kv.key,
+            Event::Delete { key, .. } => key,
+        }
+    }
+
+    /// The revision of the change.
+    pub fn revision(&self) -> Revision {
+        match self {
+            Event::Put { kv, .. } => kv.mod_revision,
+            Event::Delete { revision, .. } => *revision,
+        }
+    }
+
+    /// The new version, or `None` for a deletion.
+    pub fn kv(&self) -> Option<&KeyValue> {
+        match self {
+            Event::Put { kv, .. } => Some(kv),
+            Event::Delete { .. } => None,
+        }
+    }
+
     fn from_wire(wire: mvccpb::Event) -> Event {
-        let event_type = match wire.r#type() {
-            WireType::Put => EventType::Put,
-            WireType::Delete => EventType::Delete,
-        };
-        Event {
-            event_type,
-            kv: wire.kv.map(KeyValue::from_wire).unwrap_or_default(),
-            prev_kv: wire.prev_kv.map(KeyValue::from_wire),
+        let event_type = wire.r#type();
+        let kv = KeyValue::from_wire(wire.kv.unwrap_or_default());
+        let prev_kv = wire.prev_kv.map(KeyValue::from_wire);
+        match event_type {
+            WireType::Put => Event::Put { kv, prev_kv },
+            WireType::Delete => Event::Delete {
+                key: kv.key,
+                revision: kv.mod_revision,
+                prev_kv,
+            },
         }
     }
 }
 
-/// A watch on a range of keys that reconnects automatically.
+/// A watch on a range of keys that reconnects automatically. It is a `Stream` that never ends.
 ///
 /// - Every event is delivered exactly once and in order, despite connection and member failures. If that is impossible,
 ///   the watch delivers the current state and the reason instead.
-/// - At most a few MiB are buffered ahead of [`next`](Watch::next).
+/// - At most a few MiB are buffered ahead of the consumer.
 /// - Dropping the watch cancels it.
 pub struct Watch {
     cursor: Cursor,
@@ -126,7 +186,7 @@ pub struct Watch {
     backoff: Duration,
 }
 
-/// The connection state. It is stored here so that a reconnect continues if the future of `next` is dropped.
+/// The connection state. It is stored here so that a reconnect continues if the future of `recv` is dropped.
 enum Connection {
     Connecting(Pin<Box<dyn Future<Output = Result<Step, Error>> + Send>>),
     Watching(Box<Stream>),
@@ -187,10 +247,10 @@ impl Client {
     ///
     /// let mut watch = client.watch(Keys::prefix("config/")).await?;
     /// loop {
-    ///     match watch.next().await? {
+    ///     match watch.recv().await? {
     ///         Update::Changes(events) => println!("{} changes", events.len()),
     ///         Update::State { kvs, reason, .. } => println!("changes were lost ({reason:?}); now there are {} keys", kvs.len()),
-    ///         Update::Progress(_) => {}
+    ///         _ => {}
     ///     }
     /// }
     /// # }
@@ -208,17 +268,16 @@ impl Client {
     /// # async fn example(client: holdfast_client::Client) -> Result<(), holdfast_client::Error> {
     /// use holdfast_client::WatchOptions;
     ///
-    /// // Resumes where another process stopped.
-    /// let known = 1_234;
-    /// let options = WatchOptions { start_revision: known + 1, ..WatchOptions::default() };
+    /// let written = client.put("config", "old").await?;
+    /// let options = WatchOptions::new().start_revision(written.next());
     /// let mut watch = client.watch_with("config", options).await?;
-    /// println!("{:?}", watch.next().await?);
+    /// println!("{:?}", watch.recv().await?);
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// See [`Error`]. If the start revision is already compacted, [`Watch::next`] delivers the current state.
+    /// See [`Error`]. If the start revision is already compacted, the watch delivers the current state.
     pub async fn watch_with(
         &self,
         keys: impl Into<Keys>,
@@ -228,8 +287,8 @@ impl Client {
         let (header, _) = cursor.probe(None).await?;
         cursor.cluster = header.cluster_id;
         cursor.reached = match options.start_revision {
-            start if start > 0 => start - 1,
-            _ => header.revision,
+            Some(start) => start.get() - 1,
+            None => header.revision,
         };
         cursor.resync = (cursor.reached > header.revision).then_some(ResyncReason::HistoryReplaced);
         Ok(Watch::at(cursor))
@@ -242,7 +301,7 @@ impl Client {
     /// use holdfast_client::{Keys, Update};
     ///
     /// let mut watch = client.list_and_watch(Keys::prefix("config/"));
-    /// if let Update::State { revision, kvs, .. } = watch.next().await? {
+    /// if let Update::State { revision, kvs, .. } = watch.recv().await? {
     ///     println!("{} keys at revision {revision}", kvs.len());
     /// }
     /// # Ok(())
@@ -269,13 +328,13 @@ impl Watch {
     /// This method is cancel safe.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the user is not permitted to read these keys or the range is invalid. The watch keeps its
-    /// position, and calling `next` again retries.
-    pub async fn next(&mut self) -> Result<Update, Error> {
-        poll_fn(|context| self.poll_next(context)).await
+    /// [`ErrorKind::PermissionDenied`] if the user may not read these keys, [`ErrorKind::InvalidArgument`] if the range
+    /// is invalid. The watch keeps its position, and the next call retries.
+    pub async fn recv(&mut self) -> Result<Update, Error> {
+        poll_fn(|context| self.poll_recv(context)).await
     }
 
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Update, Error>> {
+    pub(crate) fn poll_recv(&mut self, context: &mut Context<'_>) -> Poll<Result<Update, Error>> {
         loop {
             match &mut self.connection {
                 Connection::Connecting(connection) => {
@@ -286,7 +345,7 @@ impl Watch {
                             let next = self.cursor.clone().begin();
                             self.connection = Connection::Connecting(Box::pin(next));
                             return Poll::Ready(Ok(Update::State {
-                                revision: listed.revision,
+                                revision: Revision::from_wire(listed.revision),
                                 kvs: listed.kvs,
                                 reason: listed.reason,
                             }));
@@ -298,11 +357,17 @@ impl Watch {
                     }
                 }
                 Connection::Watching(stream) => match ready!(stream.poll_next(context)) {
-                    Ok(batch) => {
+                    Ok(mut batch) => {
+                        for event in &mut batch.events {
+                            let kvs = event.kv.iter_mut().chain(&mut event.prev_kv);
+                            self.cursor.client.namespace.strip(kvs);
+                        }
                         self.backoff = Duration::ZERO;
                         self.cursor.advance_past_batch(&batch);
                         if batch.events.is_empty() {
-                            return Poll::Ready(Ok(Update::Progress(batch.revision)));
+                            return Poll::Ready(Ok(Update::Progress(Revision::from_wire(
+                                batch.revision,
+                            ))));
                         }
                         let events = batch.events.into_iter().map(Event::from_wire).collect();
                         return Poll::Ready(Ok(Update::Changes(events)));
@@ -310,9 +375,9 @@ impl Watch {
                     Err(end) => {
                         tracing::debug!(
                             revision = self.cursor.reached,
-                            "reconnecting watch: {end}"
+                            "reconnecting watch: {end:?}"
                         );
-                        if let StreamError::Compacted(_) = end {
+                        if let StreamError::Compacted = end {
                             self.cursor.resync = Some(ResyncReason::Compacted);
                         }
                         self.reconnect();
@@ -329,10 +394,10 @@ impl Watch {
         self.backoff = (self.backoff * 2).clamp(INITIAL_BACKOFF, MAX_BACKOFF);
     }
 
-    /// Returns the revision up to which everything has been delivered. To resume in another process, save it and set
-    /// [`WatchOptions::start_revision`] to the next revision.
-    pub fn revision(&self) -> i64 {
-        self.cursor.reached
+    /// Returns the revision up to which everything has been delivered, or `None` before the initial list. To resume in
+    /// another process, save it and set [`WatchOptions::start_revision`] to the next revision.
+    pub fn revision(&self) -> Option<Revision> {
+        Revision::new(self.cursor.reached)
     }
 
     /// Requests an [`Update::Progress`]. None is delivered while the watch is behind or reconnecting, so retry later.
@@ -341,13 +406,13 @@ impl Watch {
             stream.request_progress();
         }
     }
+}
 
-    /// Converts the watch into a `Stream`, which ends after the first error.
-    pub fn into_stream(self) -> impl stream::Stream<Item = Result<Update, Error>> + Send {
-        stream::try_unfold(self, async |mut watch| {
-            let update = watch.next().await?;
-            Ok(Some((update, watch)))
-        })
+impl futures_util::Stream for Watch {
+    type Item = Result<Update, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll_recv(context).map(Some)
     }
 }
 
@@ -368,7 +433,7 @@ impl Cursor {
         let newest = listed.kvs.iter().max_by_key(|kv| kv.mod_revision);
         self.last = newest.map(|kv| LastEvent {
             key: Bytes::copy_from_slice(&kv.key),
-            revision: kv.mod_revision,
+            revision: kv.mod_revision.get(),
             is_put: true,
         });
         self.reached = listed.revision;
@@ -405,7 +470,7 @@ impl Cursor {
             }
             match self.attempt().await {
                 Err(error) if error.is_transient() => {
-                    tracing::debug!("failed to reconnect watch: {error}");
+                    tracing::debug!("failed to reconnect watch: {error:#}");
                     backoff = (backoff * 2).clamp(INITIAL_BACKOFF, MAX_BACKOFF);
                 }
                 done => return done,
@@ -422,7 +487,7 @@ impl Cursor {
         }
         match self.open().await {
             Ok(stream) => Ok(Step::Opened(Box::new(stream))),
-            Err(StreamError::Compacted(_)) => self.list(ResyncReason::Compacted).await,
+            Err(StreamError::Compacted) => self.list(ResyncReason::Compacted).await,
             Err(StreamError::Rpc(status)) => Err(Error::from_status(&status)),
             Err(StreamError::Canceled(reason)) => Err(self.cancel_error(reason)),
         }
@@ -431,7 +496,7 @@ impl Cursor {
     /// Classifies the server's reason for canceling a watch.
     fn cancel_error(&self, message: String) -> Error {
         if message.is_empty() || self.client.session.is_token_expired(&message) {
-            Error::NotApplied { message }
+            Error::new(ErrorKind::Unavailable, message)
         } else if message.ends_with("permission denied") {
             Error::from_status(&Status::permission_denied(message))
         } else {
@@ -441,26 +506,24 @@ impl Cursor {
 
     /// Opens a stream on the next member.
     async fn open(&self) -> Result<Stream, StreamError> {
-        let options = StreamOptions {
+        let (mut key, mut range_end) = self.keys.clone().into_wire();
+        self.client.namespace.prefix_range(&mut key, &mut range_end);
+        let no_put = self.options.no_put.then_some(FilterType::Noput);
+        let no_delete = self.options.no_delete.then_some(FilterType::Nodelete);
+        let create = WatchCreateRequest {
+            key,
+            range_end,
             start_revision: self.reached + 1,
-            prev_kv: self.options.prev_kv,
-            no_put: self.options.no_put,
-            no_delete: self.options.no_delete,
             progress_notify: true,
+            filters: no_put.into_iter().chain(no_delete).map(i32::from).collect(),
+            prev_kv: self.options.prev_kv,
+            watch_id: 0,
             fragment: true,
-            require_leader: true,
         };
         let member = self.client.members.next(Instant::now());
         let session = &self.client.session;
         let open_timeout = OPEN_TIMEOUT.min(self.client.request_timeout);
-        let opened = Stream::open(
-            &member.channel(),
-            session,
-            &self.keys,
-            &options,
-            open_timeout,
-        )
-        .await;
+        let opened = Stream::open(&member.channel(), session, &create, open_timeout).await;
         match &opened {
             Err(StreamError::Rpc(status)) => {
                 member.reset_channel_if_dead(status);
@@ -477,12 +540,9 @@ impl Cursor {
         let (header, has_last) = match self.probe(self.last.as_ref()).await {
             Ok(response) => response,
             // The last event has been compacted and cannot be checked.
-            Err(Error::Compacted) => self.probe(None).await?,
+            Err(error) if error.kind() == ErrorKind::Compacted => self.probe(None).await?,
             // The store has not reached this revision.
-            Err(Error::Rejected {
-                code: Code::OutOfRange,
-                ..
-            }) => return Ok(false),
+            Err(error) if error.kind() == ErrorKind::FutureRevision => return Ok(false),
             Err(error) => return Err(error),
         };
         Ok(has_last && header.cluster_id == self.cluster && header.revision >= self.reached)
@@ -513,10 +573,7 @@ impl Cursor {
 
     /// Lists all keys at one revision, in pages.
     async fn list(&self, reason: ResyncReason) -> Result<Step, Error> {
-        let first = ListOptions {
-            limit: PAGE_SIZE,
-            ..ListOptions::default()
-        };
+        let first = ListOptions::new().limit(PAGE_SIZE);
         let first = range_request(self.keys.clone(), first);
         let mut request = first.clone();
         let mut listed = Listed {
@@ -529,18 +586,17 @@ impl Cursor {
             let response = match self.client.range(request.clone()).await {
                 Ok(response) => response,
                 // The page timed out or was too large.
-                Err(Error::Unknown { .. } | Error::BadResponse { .. }) if request.limit > 1 => {
+                Err(error) if error.outcome() != Outcome::NotApplied && request.limit > 1 => {
                     request.limit = (request.limit / 4).max(1);
                     continue;
                 }
                 // The revision was compacted during pagination, or the history was replaced.
-                Err(
-                    Error::Compacted
-                    | Error::Rejected {
-                        code: Code::OutOfRange,
-                        ..
-                    },
-                ) => {
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::Compacted | ErrorKind::FutureRevision
+                    ) =>
+                {
                     listed.kvs.clear();
                     request = first.clone();
                     continue;
@@ -552,7 +608,7 @@ impl Cursor {
                     .header
                     .as_ref()
                     .map_or(0, |header| header.cluster_id);
-                listed.revision = revision(&response.header);
+                listed.revision = revision(&response.header).get();
                 request.revision = listed.revision;
             }
             let more = response.more;

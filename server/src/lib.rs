@@ -4,6 +4,7 @@
 
 pub mod cli;
 pub mod config;
+mod envtest;
 mod kube_storage;
 pub mod logging;
 mod probe;

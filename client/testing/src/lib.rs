@@ -1,39 +1,107 @@
 #![doc = include_str!("../README.md")]
 
-use std::future::Future;
 use std::net::SocketAddr;
 use std::panic::resume_unwind;
-use std::thread;
+use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, thread};
 
+pub use holdfast_apiserver::faults::{Fault, Faults};
+use holdfast_apiserver::faults::{FaultInjector, SEED_VARIABLE};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
-use holdfast_server::Running;
-use holdfast_server::cli::parse_config;
-use holdfast_server::config::Config;
+use holdfast_server::{Config, Running};
 use holdfast_store::internal::raft::node::RequestContext;
-use holdfast_store::internal::types::NodeError;
+use holdfast_store::internal::types::{NodeError, error_chain};
 
 /// The timeout for all operations. Only a severely overloaded machine reaches it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The flags that differ from the defaults.
-const FLAGS: [&str; 6] = [
-    "--listen-client-urls=http://127.0.0.1:0",
-    "--advertise-client-urls=http://127.0.0.1:0",
-    "--listen-api-urls=http://127.0.0.1:0",
+const FLAGS: [(&str, &str); 4] = [
+    ("listen-client-urls", "http://127.0.0.1:0"),
+    ("advertise-client-urls", "http://127.0.0.1:0"),
+    ("listen-api-urls", "http://127.0.0.1:0"),
     // Tests may write any key.
-    "--guard-registry=false",
-    // Many servers may run concurrently, so each gets few threads.
-    "--client-shards=1",
-    // There are no files to scrub.
-    "--scrub-rate=0",
+    ("guard-registry", "false"),
 ];
+
+/// Configures a [`Server`].
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Builder {
+    runs_controllers: bool,
+    faults: Option<Faults>,
+}
+
+impl Builder {
+    /// Sets whether the built-in controllers run: garbage collection, namespace deletion, default service accounts and
+    /// quotas. They do by default. Without them, the server behaves like controller-runtime's envtest.
+    pub fn controllers(mut self, enabled: bool) -> Self {
+        self.runs_controllers = enabled;
+        self
+    }
+
+    /// Injects faults into the Kubernetes API. The seed is printed with the output of the test, if that fails.
+    pub fn faults(mut self, faults: Faults) -> Self {
+        self.faults = Some(faults);
+        self
+    }
+
+    /// Starts the server; see [`Server::start`].
+    ///
+    /// # Panics
+    ///
+    /// Also panics if `HOLDFAST_FAULT_SEED` is not a number.
+    #[must_use = "the server stops when it is dropped"]
+    pub fn start(self) -> Server {
+        let faults = self.faults.map(|faults| {
+            let injector = FaultInjector::new(faults).unwrap_or_else(|error| panic!("{error}"));
+            // The test harness shows this only for a failed test.
+            eprintln!(
+                "to repeat these faults, set {SEED_VARIABLE}={}",
+                injector.seed()
+            );
+            Arc::new(injector)
+        });
+        let mut flags = FLAGS.to_vec();
+        if !self.runs_controllers {
+            // No namespace would have the service account that pods need.
+            flags.push(("disable-admission-plugins", "ServiceAccount"));
+        }
+        let mut config = Config::in_memory(&flags).expect("the flags are valid");
+        config.runs_controllers = self.runs_controllers;
+        config.api_faults = faults.clone();
+        let running = block_on_thread(|| {
+            let running = holdfast_server::start(config).unwrap_or_else(|error| {
+                panic!("failed to start the server: {}", error_chain(&error))
+            });
+            async {
+                let bootstrapped = tokio::time::timeout(TIMEOUT, running.bootstrapped()).await;
+                bootstrapped.expect("timed out waiting for the bootstrap objects");
+                running
+            }
+        });
+        Server {
+            running: Some(running),
+            faults,
+        }
+    }
+}
 
 /// A running in-memory server. Dropping it stops the server and discards its data.
 pub struct Server {
     /// Only `None` during drop.
     running: Option<Running>,
+    faults: Option<Arc<FaultInjector>>,
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server")
+            .field("api", &self.api())
+            .field("endpoint", &self.endpoint())
+            .finish_non_exhaustive()
+    }
 }
 
 impl Server {
@@ -45,22 +113,27 @@ impl Server {
     /// Panics if the server cannot get a system resource such as threads. The message names the cause.
     #[must_use = "the server stops when it is dropped"]
     pub fn start() -> Self {
-        let running = block_on_thread(|| {
-            let running = holdfast_server::start(config()).unwrap_or_else(|error| {
-                panic!(
-                    "failed to start the server: {}",
-                    holdfast_store::internal::types::error_chain(&error)
-                )
-            });
-            async {
-                let bootstrapped = tokio::time::timeout(TIMEOUT, running.bootstrapped()).await;
-                bootstrapped.expect("timed out waiting for the bootstrap objects");
-                running
-            }
-        });
-        Self {
-            running: Some(running),
+        Self::builder().start()
+    }
+
+    /// Returns a builder, for a server with faults or without controllers.
+    pub fn builder() -> Builder {
+        Builder {
+            runs_controllers: true,
+            faults: None,
         }
+    }
+
+    /// Returns how often a fault has been injected.
+    pub fn injected(&self, fault: Fault) -> u64 {
+        self.faults
+            .as_ref()
+            .map_or(0, |faults| faults.injected(fault))
+    }
+
+    /// Injects no further faults, for example before a test checks that its controller converges.
+    pub fn stop_faults(&self) {
+        self.faults.iter().for_each(|faults| faults.stop());
     }
 
     fn running(&self) -> &Running {
@@ -128,14 +201,6 @@ impl Drop for Server {
             block_on_thread(|| running.stop_within(Duration::ZERO));
         }
     }
-}
-
-fn config() -> Config {
-    let mut config = parse_config(FLAGS, &[]).expect("the flags are valid");
-    config.store.is_in_memory = true;
-    // There are no other members.
-    config.store.listen_peer_urls.clear();
-    config
 }
 
 /// Blocks on a future, using a dedicated thread and runtime. The caller's thread may belong to a runtime, where

@@ -79,7 +79,7 @@ fn concurrent_servers_serve_both_apis_and_leak_nothing() {
     let files_before = open_files();
 
     let servers = thread::scope(|scope| {
-        let starting = [(); 8].map(|()| scope.spawn(Server::start));
+        let starting = [(); 20].map(|()| scope.spawn(Server::start));
         starting.map(|starting| starting.join().unwrap())
     });
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holdfast_client::{Client, Controller, Error, Item, KeyValue, Keys, Outcome};
+use holdfast_client::{Action, Client, Controller, Error, Item, KeyValue, Keys, Outcome};
 use holdfast_testkit::{check, eventually_async};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -13,9 +13,10 @@ use tokio::task::JoinHandle;
 use super::servers::{self, Kind};
 
 type Number = Item<u32, u32>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Copies the desired state to the actual state. The first attempt for each name fails.
-async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<(), Error> {
+async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<Action, BoxError> {
     let is_new = {
         let mut seen = runs.seen.lock().unwrap();
         let is_new = !seen.contains(&item.name);
@@ -23,9 +24,7 @@ async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<(), Error> {
         is_new
     };
     if is_new {
-        return Err(Error::NotApplied {
-            message: "the first attempt always fails".to_owned(),
-        });
+        return Err("the first attempt always fails".into());
     }
     match (item.desired.clone(), item.actual.clone()) {
         (Some(new), old) if old.as_ref().is_none_or(|old| old.value != new.value) => {
@@ -40,7 +39,7 @@ async fn copy(mut item: Number, runs: Arc<Runs>) -> Result<(), Error> {
         (None, Some(_)) => item.clear_actual().await?,
         _ => {}
     }
-    Ok(())
+    Ok(Action::await_change())
 }
 
 #[derive(Default)]
@@ -114,12 +113,12 @@ async fn one_process_reconciles_and_a_clean_stop_hands_over_to_the_next() {
 
     // A graceful stop hands over leadership long before the lease would expire.
     first.stop.send(()).unwrap();
-    assert_eq!(first.ended.await.unwrap(), Ok(()));
+    first.ended.await.unwrap().unwrap();
     client.put("numbers/desired/3", "34").await.unwrap();
     wait_until_converged(&client).await;
     second.runs.await_changes(1).await;
     second.stop.send(()).unwrap();
-    assert_eq!(second.ended.await.unwrap(), Ok(()));
+    second.ended.await.unwrap().unwrap();
     let leases = client.leases().await.unwrap();
     assert!(leases.is_empty(), "{leases:?}");
 }
@@ -153,7 +152,7 @@ async fn controller_stops_if_leadership_is_lost_during_shutdown() {
     let process = tokio::spawn(async move {
         let reconcile = |_: Number| {
             started.notify_one();
-            pending::<Result<(), Error>>()
+            pending::<Result<Action, Error>>()
         };
         controller.run(reconcile, stopped).await
     });
@@ -165,7 +164,7 @@ async fn controller_stops_if_leadership_is_lost_during_shutdown() {
     let ended = tokio::time::timeout(holdfast_testkit::TIMEOUT, process)
         .await
         .unwrap();
-    assert_eq!(ended.unwrap(), Ok(()));
+    ended.unwrap().unwrap();
 }
 
 #[tokio::test]
@@ -178,7 +177,7 @@ async fn deleted_name_is_not_resynced() {
         sender
             .send((item.name.clone(), item.desired.is_some()))
             .unwrap();
-        ready(Ok::<_, Error>(()))
+        ready(Ok::<_, Error>(Action::await_change()))
     };
     let watch = async {
         while seen.recv().await != Some(("gone".to_owned(), true)) {}
@@ -215,4 +214,143 @@ async fn unreadable_actual_state_is_reported_as_applied() {
     let controller = Controller::new(&client, "numbers");
     controller.run(reconcile, stop).await.unwrap();
     assert_eq!(outcome, Some(Outcome::Applied));
+}
+
+#[tokio::test]
+async fn a_panic_fails_one_reconcile_and_the_error_policy_decides_about_retries() {
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+    for name in ["panics", "fails", "works"] {
+        client
+            .put(format!("numbers/desired/{name}"), "1")
+            .await
+            .unwrap();
+    }
+    let (sender, mut failures) = mpsc::unbounded_channel();
+    let controller = Controller::new(&client, "numbers").error_policy(move |failure| {
+        let is_io = failure.error().is::<std::io::Error>();
+        let seen = (
+            failure.name().to_owned(),
+            failure.attempts(),
+            failure.is_panic(),
+            is_io,
+        );
+        sender.send(seen).unwrap();
+        match failure.attempts() {
+            1 => Action::requeue_with_backoff(),
+            _ => Action::await_change(),
+        }
+    });
+    let metrics = controller.metrics();
+    let reconcile = async |item: Number| match item.name.as_str() {
+        "panics" => panic!("on purpose"),
+        "fails" => Err(std::io::Error::other("on purpose")),
+        _ => Ok(Action::await_change()),
+    };
+    let observe = async {
+        let mut seen = Vec::new();
+        while seen.len() < 4 {
+            seen.push(failures.recv().await.unwrap());
+        }
+        seen.sort();
+        let fails = |attempt| ("fails".to_owned(), attempt, false, true);
+        let panics = |attempt| ("panics".to_owned(), attempt, true, false);
+        assert_eq!(seen, [fails(1), fails(2), panics(1), panics(2)]);
+        assert!(metrics.is_leader());
+        assert_eq!(metrics.queued(), 0, "the policy has given up");
+    };
+    controller.run(reconcile, observe).await.unwrap();
+    assert_eq!(
+        (metrics.reconciles(), metrics.errors(), metrics.panics()),
+        (5, 4, 2)
+    );
+    let text = holdfast_client::Metrics::encode(&[metrics]);
+    assert!(
+        text.contains("\ncontroller_reconcile_panics_total{controller=\"numbers\"} 2\n"),
+        "{text}"
+    );
+    assert!(
+        text.contains("\ncontroller_is_leader{controller=\"numbers\"} 0\n"),
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn concurrency_is_bounded_and_a_name_can_requeue_itself() {
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+    for number in 0..6 {
+        client
+            .put(format!("numbers/desired/{number}"), "1")
+            .await
+            .unwrap();
+    }
+    let [active, peak] = [0, 0].map(AtomicUsize::new);
+    let (sender, mut seen) = mpsc::unbounded_channel();
+    let reconcile = async |item: Number| {
+        peak.fetch_max(
+            active.fetch_add(1, Ordering::Relaxed) + 1,
+            Ordering::Relaxed,
+        );
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        active.fetch_sub(1, Ordering::Relaxed);
+        sender.send(item.name.clone()).unwrap();
+        Ok::<_, Error>(match item.name.as_str() {
+            "0" => Action::requeue(Duration::from_millis(1)),
+            _ => Action::await_change(),
+        })
+    };
+    let observe = async {
+        let mut names = Vec::new();
+        while names.len() < 12 {
+            names.push(seen.recv().await.unwrap());
+        }
+        assert_eq!(
+            names.iter().filter(|name| *name != "0").count(),
+            5,
+            "{names:?}"
+        );
+    };
+    let controller = Controller::new(&client, "numbers").concurrency(2);
+    controller.run(reconcile, observe).await.unwrap();
+    assert_eq!(peak.into_inner(), 2);
+}
+
+#[tokio::test]
+async fn secondary_objects_and_triggers_cause_reconciles() {
+    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+    client.put_json("pages/desired/home", "dark").await.unwrap();
+    let themes = client.cache::<u32>("themes/").await.unwrap();
+    let children = client.cache::<String>("children/").await.unwrap();
+    let (trigger, triggers) = mpsc::unbounded_channel();
+    let controller = Controller::<String, u32>::new(&client, "pages");
+    let by_theme = controller.desired().index(|theme| [theme.clone()]);
+    let controller = controller
+        .watches(&themes, move |name, _| by_theme.names(name))
+        .watches(&children, |_, owner| [owner.clone()])
+        .reconcile_on(tokio_stream::wrappers::UnboundedReceiverStream::new(
+            triggers,
+        ));
+    let (sender, mut seen) = mpsc::unbounded_channel();
+    let reconcile =
+        async |item: Item<String, u32>| sender.send(item.name).map(|()| Action::await_change());
+    let observe = async {
+        let mut next = async || seen.recv().await.unwrap();
+        assert_eq!(next().await, "home");
+        client.put("themes/light", "1").await.unwrap();
+        client.put("themes/dark", "1").await.unwrap();
+        assert_eq!(next().await, "home");
+        client.put_json("children/1", "a").await.unwrap();
+        assert_eq!(next().await, "a");
+        // The previous owner is reconciled too.
+        client.put_json("children/1", "b").await.unwrap();
+        assert_eq!([next().await, next().await], ["a", "b"]);
+        client.delete("children/1").await.unwrap();
+        assert_eq!(next().await, "b");
+        trigger.send("outside".to_owned()).unwrap();
+        assert_eq!(next().await, "outside");
+    };
+    let run = controller.run(reconcile, observe);
+    tokio::time::timeout(holdfast_testkit::TIMEOUT, run)
+        .await
+        .unwrap()
+        .unwrap();
 }

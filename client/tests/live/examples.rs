@@ -20,9 +20,12 @@ impl Drop for Program {
 }
 
 /// Runs an example in a directory.
-fn run(name: &str, arguments: &[&str], dir: &Path) -> Program {
+fn run(name: &str, endpoint: &str, arguments: &[&str], dir: &Path) -> Program {
     let mut command = Command::new(holdfast_testkit::workspace_binary("examples").join(name));
-    let command = command.args(arguments).current_dir(dir);
+    let command = command
+        .args(arguments)
+        .env("ETCDCTL_ENDPOINTS", endpoint)
+        .current_dir(dir);
     Program(command.stdout(Stdio::piped()).spawn().unwrap())
 }
 
@@ -30,7 +33,7 @@ fn run(name: &str, arguments: &[&str], dir: &Path) -> Program {
 async fn the_controller_of_the_readme_writes_and_removes_files() {
     let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
     let dir = tempfile::tempdir().unwrap();
-    let mut controller = run("controller", &[&cluster.clients[0]], dir.path());
+    let mut controller = run("controller", &cluster.clients[0], &[], dir.path());
     let page = dir.path().join("pages/hello.txt");
     let desired = r#"{"text": "Hello"}"#;
     client.put("pages/desired/hello", desired).await.unwrap();
@@ -59,7 +62,7 @@ async fn follow_prints_the_state_and_every_change() {
     let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
     client.put("config/a", "1").await.unwrap();
     let arguments = [&cluster.clients[0], "config/"];
-    let mut follow = run("follow", &arguments, Path::new("."));
+    let mut follow = run("follow", "", &arguments, Path::new("."));
     let mut lines = BufReader::new(follow.0.stdout.take().unwrap()).lines();
     let mut line = || lines.next().unwrap().unwrap();
     assert!(line().starts_with("1 keys at revision "));

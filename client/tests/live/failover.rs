@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_client::{Client, Error, Event, Keys, Outcome, Update, Watch, WatchOptions};
+use holdfast_client::{
+    Client, Error, ErrorKind, Event, Keys, Outcome, Revision, Update, Watch, WatchOptions,
+};
 use holdfast_testkit::eventually_async;
 use tokio::task::JoinSet;
 
@@ -32,11 +34,11 @@ async fn write(client: Client, writer: usize, should_stop: Arc<AtomicBool>) -> u
 }
 
 /// Collects all events up to a revision.
-async fn read(mut watch: Watch, revision: i64) -> Vec<Event> {
+async fn read(mut watch: Watch, revision: Revision) -> Vec<Event> {
     let mut all = Vec::new();
-    while watch.revision() < revision {
+    while watch.revision() < Some(revision) {
         watch.request_progress();
-        let Ok(update) = tokio::time::timeout(Duration::from_millis(200), watch.next()).await
+        let Ok(update) = tokio::time::timeout(Duration::from_millis(200), watch.recv()).await
         else {
             continue;
         };
@@ -46,7 +48,7 @@ async fn read(mut watch: Watch, revision: i64) -> Vec<Event> {
             state => panic!("unexpected resync: {state:?}"),
         }
     }
-    all.retain(|event| event.kv.mod_revision <= revision);
+    all.retain(|event| event.revision() <= revision);
     all
 }
 
@@ -54,8 +56,8 @@ async fn read(mut watch: Watch, revision: i64) -> Vec<Event> {
 async fn leader_kills_lose_no_events_and_keep_locks_exclusive() {
     let (mut cluster, client) = servers::start(Kind::Holdfast, 3).await;
     let watch = client.watch(Keys::prefix("data/")).await.unwrap();
-    let first = watch.revision() + 1;
-    let last = Arc::new(tokio::sync::watch::Sender::new(i64::MAX));
+    let first = watch.revision().unwrap().next();
+    let last = Arc::new(tokio::sync::watch::Sender::new(first));
     let reading = tokio::spawn({
         let mut end = last.subscribe();
         async move {
@@ -63,7 +65,7 @@ async fn leader_kills_lose_no_events_and_keep_locks_exclusive() {
             let mut all = Vec::new();
             loop {
                 tokio::select! {
-                    update = watch.next() => match update.unwrap() {
+                    update = watch.recv() => match update.unwrap() {
                         Update::Changes(events) => all.extend(events),
                         Update::Progress(_) => {}
                         state => panic!("unexpected resync: {state:?}"),
@@ -72,7 +74,7 @@ async fn leader_kills_lose_no_events_and_keep_locks_exclusive() {
                         let end = *end.borrow();
                         all.extend(read(watch, end).await);
                         // A write with an unknown outcome may have been applied later.
-                        all.retain(|event| event.kv.mod_revision <= end);
+                        all.retain(|event| event.revision() <= end);
                         return all;
                     }
                 }
@@ -130,10 +132,7 @@ async fn leader_kills_lose_no_events_and_keep_locks_exclusive() {
         .await
         .unwrap()
         .unwrap();
-    let options = WatchOptions {
-        start_revision: first,
-        ..WatchOptions::default()
-    };
+    let options = WatchOptions::new().start_revision(first);
     let past = client.watch_with(Keys::prefix("data/"), options).await;
     let past = read(past.unwrap(), now).await;
     assert!(past.len() >= acknowledged);
@@ -160,9 +159,6 @@ pub(crate) type Count = AtomicUsize;
 
 /// Asserts that an error can be explained by a brief cluster outage.
 pub(crate) fn assert_transient(error: &Error) {
-    let is_transient = matches!(
-        error,
-        Error::NotApplied { .. } | Error::Unknown { .. } | Error::LeaseLost
-    );
+    let is_transient = error.is_transient() || error.kind() == ErrorKind::LeaseLost;
     assert!(is_transient, "{error}");
 }

@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use holdfast_client::{Client, Lock, Op, Txn};
+use futures_util::StreamExt as _;
+use holdfast_client::{Client, ErrorKind, FencingToken, LeaseId, Lock, Op, Txn};
 use holdfast_testkit::eventually_async;
 
 use super::failover::{Count, assert_transient};
@@ -16,7 +17,7 @@ const NAME: &str = "locks/one";
 #[derive(Default)]
 pub(crate) struct Holders {
     /// The current holder, if any, and the last fencing token.
-    current: Mutex<(Option<Arc<Lock>>, i64)>,
+    current: Mutex<(Option<Arc<Lock>>, Option<FencingToken>)>,
     pub(crate) count: Count,
 }
 
@@ -58,16 +59,16 @@ impl Holders {
             assert!(other.is_lost(), "two clients hold the lock");
         }
         assert!(
-            lock.fencing_token() > current.1,
+            Some(lock.fencing_token()) > current.1,
             "the fencing token did not increase"
         );
-        *current = (Some(lock.clone()), lock.fencing_token());
+        *current = (Some(lock.clone()), Some(lock.fencing_token()));
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
     fn release(&self, lock: &Arc<Lock>) {
         let mut current = self.current.lock().unwrap();
-        if current.1 == lock.fencing_token() {
+        if current.1 == Some(lock.fencing_token()) {
             current.0 = None;
         }
     }
@@ -105,11 +106,14 @@ async fn check_lock(kind: Kind) {
     // The holder notices when another client revokes its lease.
     let lease = second.key().rsplit(|byte| *byte == b'/').next().unwrap();
     let lease = i64::from_str_radix(std::str::from_utf8(lease).unwrap(), 16).unwrap();
-    client.lease_revoke(lease).await.unwrap();
+    client
+        .lease_revoke(LeaseId::new(lease).unwrap())
+        .await
+        .unwrap();
     let lost = tokio::time::timeout(ttl, second.lost()).await;
     assert!(lost.is_ok() && second.is_lost());
     let error = second.unlock().await.unwrap_err();
-    assert_eq!(error, holdfast_client::Error::LeaseLost);
+    assert_eq!(error.kind(), ErrorKind::LeaseLost);
 }
 
 #[tokio::test]
@@ -126,11 +130,11 @@ async fn lock_on_etcd_is_handed_over_and_reports_its_loss() {
 async fn observe_reports_the_leader() {
     let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
     let mut leaders = client.observe("elections/e");
-    assert_eq!(leaders.next().await, Ok(None));
+    assert_eq!(leaders.recv().await.unwrap(), None);
     let ttl = Duration::from_secs(5);
     let first = client.campaign("elections/e", "a", ttl).await.unwrap();
     let value = async |leaders: &mut holdfast_client::Leaders| {
-        let leader = leaders.next().await.unwrap().unwrap();
+        let leader = leaders.next().await.unwrap().unwrap().unwrap();
         leader.value_str().unwrap().to_owned()
     };
     assert_eq!(value(&mut leaders).await, "a");
@@ -143,5 +147,5 @@ async fn observe_reports_the_leader() {
     first.unlock().await.unwrap();
     let second = second.await.unwrap();
     let leader = client.leader("elections/e").await.unwrap().unwrap();
-    assert_eq!(leader.create_revision, second.fencing_token());
+    assert_eq!(leader.create_revision.get(), second.fencing_token().get());
 }

@@ -4,8 +4,10 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod controllers;
+mod errors;
 mod examples;
 mod failover;
+mod keys;
 mod locks;
 mod proxy;
 mod runtimes;

@@ -21,7 +21,7 @@ fn client_outlives_its_runtime() {
     Runtime::new().unwrap().block_on(async {
         let mut watch = client.watch(Keys::prefix("a")).await.unwrap();
         client.put("a", "3").await.unwrap();
-        watch.next().await.unwrap();
+        watch.recv().await.unwrap();
     });
     drop(cluster);
 }

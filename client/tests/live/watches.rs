@@ -26,13 +26,13 @@ async fn read_and_disconnect(server: String, prefix: &'static str) {
     });
     let mut next = 0;
     for cut in 0..DISCONNECTS {
-        let update = tokio::time::timeout(holdfast_testkit::TIMEOUT, watch.next()).await;
+        let update = tokio::time::timeout(holdfast_testkit::TIMEOUT, watch.recv()).await;
         let update = update
             .unwrap_or_else(|_| panic!("timed out after {next} events and {cut} disconnects"));
         match update.unwrap() {
             Update::Changes(events) => {
                 for event in events {
-                    assert_eq!(event.kv.value_str(), Ok(&*next.to_string()));
+                    assert_eq!(event.kv().unwrap().value_str().unwrap(), next.to_string());
                     next += 1;
                 }
             }

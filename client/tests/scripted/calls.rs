@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_client::{
-    Client, Code, Compare, CompareOp, Error, KeyValue, Keys, List, ListOptions, Op, OpResponse,
-    Options, Order, Outcome, PutOptions, Txn,
+    Client, Compare, CompareOp, DeleteOptions, ErrorKind, Keys, LeaseId, ListOptions, Op,
+    OpResponse, Options, Order, Outcome, PutOptions, Txn,
 };
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as WireRequest;
 use holdfast_proto::etcd::etcdserverpb::response_op::Response as WireResponse;
@@ -14,7 +14,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::fake::{PendingRequest, Server, header, kv, with_timeout};
+use super::fake::{PendingRequest, Server, header, kv, rev, with_timeout};
 
 /// Returns an address with no listener.
 fn unused_address() -> String {
@@ -52,17 +52,15 @@ async fn two_members() -> (Server, Server, Client) {
 
 #[tokio::test]
 async fn invalid_and_unreachable_endpoints_are_different_errors() {
-    let invalid = Client::connect("not an address").await;
-    assert!(matches!(invalid, Err(Error::Config { .. })), "{invalid:?}");
-    assert!(matches!(
-        Client::connect("").await,
-        Err(Error::Config { .. })
-    ));
+    for invalid in ["not an address", ""] {
+        let error = Client::connect(invalid).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config);
+    }
 
     let address = unused_address();
     let unreachable = Client::connect(&address).await.unwrap_err();
     assert_eq!(unreachable.outcome(), Outcome::NotApplied);
-    let text = unreachable.to_string();
+    let text = format!("{unreachable:#}");
     assert!(
         text.contains(&address) && text.contains("refused"),
         "{text}"
@@ -73,14 +71,12 @@ async fn invalid_and_unreachable_endpoints_are_different_errors() {
 async fn list_sends_its_options_and_returns_the_full_response() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let options = ListOptions {
-        limit: 1,
-        revision: 4,
-        serializable: true,
-        keys_only: true,
-        count_only: false,
-        order: Order::NewestFirst,
-    };
+    let options = ListOptions::new()
+        .limit(1)
+        .revision(rev(4))
+        .serializable()
+        .keys_only()
+        .order(Order::NewestFirst);
     let (list, request) = tokio::join!(client.list_with(Keys::range("a", "c"), options), async {
         let (request, reply) = server.range().await;
         let response = RangeResponse {
@@ -92,19 +88,11 @@ async fn list_sends_its_options_and_returns_the_full_response() {
         reply.send(Ok(response)).unwrap();
         request
     });
-    let found = KeyValue {
-        key: "a".into(),
-        mod_revision: 4,
-        ..KeyValue::default()
-    };
+    let list = list.unwrap();
+    assert_eq!((list.revision, list.count, list.more), (rev(5), 9, true));
     assert_eq!(
-        list.unwrap(),
-        List {
-            revision: 5,
-            kvs: vec![found],
-            count: 9,
-            more: true
-        }
+        (&list.kvs[0].key[..], list.kvs[0].mod_revision),
+        (&b"a"[..], rev(4))
     );
     let expected = RangeRequest {
         key: "a".into(),
@@ -128,7 +116,7 @@ async fn get_is_linearizable_and_names_one_key() {
         client.get("a"),
         server.respond_to_range(5, vec![kv("a", 4)])
     );
-    assert_eq!(found.unwrap().unwrap().mod_revision, 4);
+    assert_eq!(found.unwrap().unwrap().mod_revision, rev(4));
     let expected = RangeRequest {
         key: "a".into(),
         ..RangeRequest::default()
@@ -140,11 +128,7 @@ async fn get_is_linearizable_and_names_one_key() {
 async fn writes_return_their_revision_and_previous_values() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let options = PutOptions {
-        lease: 9,
-        prev_kv: true,
-        ..PutOptions::default()
-    };
+    let options = PutOptions::new().lease(LeaseId::new(9).unwrap()).prev_kv();
     let (written, request) = tokio::join!(client.put_with("a", "1", options), async {
         let (request, reply) = server.put().await;
         let response = PutResponse {
@@ -157,7 +141,7 @@ async fn writes_return_their_revision_and_previous_values() {
     let written = written.unwrap();
     assert_eq!(
         (written.revision, written.prev_kv.unwrap().mod_revision),
-        (6, 4)
+        (rev(6), rev(4))
     );
     let expected = PutRequest {
         key: "a".into(),
@@ -168,22 +152,25 @@ async fn writes_return_their_revision_and_previous_values() {
     };
     assert_eq!(request, expected);
 
-    let (deleted, request) = tokio::join!(client.take(Keys::prefix("a")), async {
-        let PendingRequest::Delete(request, reply) = server.next_request().await else {
-            panic!("no deletion")
-        };
-        let response = DeleteRangeResponse {
-            header: header(7),
-            deleted: 1,
-            prev_kvs: vec![kv("a", 6)],
-        };
-        reply.send(Ok(response)).unwrap();
-        request
-    });
+    let (deleted, request) = tokio::join!(
+        client.delete_with(Keys::prefix("a"), DeleteOptions::new().prev_kv()),
+        async {
+            let PendingRequest::Delete(request, reply) = server.next_request().await else {
+                panic!("no deletion")
+            };
+            let response = DeleteRangeResponse {
+                header: header(7),
+                deleted: 1,
+                prev_kvs: vec![kv("a", 6)],
+            };
+            reply.send(Ok(response)).unwrap();
+            request
+        }
+    );
     let deleted = deleted.unwrap();
     assert_eq!(
         (deleted.revision, deleted.deleted, deleted.prev_kvs.len()),
-        (7, 1, 1)
+        (rev(7), 1, 1)
     );
     let expected = DeleteRangeRequest {
         key: "a".into(),
@@ -198,7 +185,7 @@ async fn transaction_preserves_branches_and_response_order() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let txn = Txn::new()
-        .when(Compare::mod_revision("a", CompareOp::Equal, 4))
+        .when(Compare::mod_revision("a", CompareOp::Equal, rev(4)))
         .and_then(Op::get("a"))
         .and_then(Op::put("a", "2"))
         .or_else(Op::delete("a"));
@@ -227,11 +214,11 @@ async fn transaction_preserves_branches_and_response_order() {
         sent
     });
     let response = response.unwrap();
-    assert!(response.succeeded && response.revision == 8);
+    assert!(response.succeeded && response.revision == rev(8));
     let [OpResponse::Get(list), OpResponse::Put(_)] = &response.responses[..] else {
         panic!("{response:?}")
     };
-    assert_eq!(list.kvs[0].mod_revision, 4);
+    assert_eq!(list.kvs[0].mod_revision, rev(4));
 
     assert_eq!(sent.compare.len(), 1);
     let [get, put] = &sent.success[..] else {
@@ -249,7 +236,7 @@ async fn transaction_preserves_branches_and_response_order() {
 async fn compacting_a_compacted_revision_has_its_own_error() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let (error, ()) = tokio::join!(client.compact(3), async {
+    let (error, ()) = tokio::join!(client.compact(rev(3)), async {
         let PendingRequest::Compact(request, reply) = server.next_request().await else {
             panic!("no compaction")
         };
@@ -257,7 +244,7 @@ async fn compacting_a_compacted_revision_has_its_own_error() {
         let compacted = "etcdserver: mvcc: required revision has been compacted";
         reply.send(Err(Status::out_of_range(compacted))).unwrap();
     });
-    assert_eq!(error, Err(Error::Compacted));
+    assert_eq!(error.unwrap_err().kind(), ErrorKind::Compacted);
 }
 
 #[tokio::test]
@@ -268,11 +255,7 @@ async fn rejected_request_is_not_retried() {
         let (_, reply) = first.put().await;
         reply.send(Err(Status::invalid_argument(message))).unwrap();
     });
-    let expected = Error::Rejected {
-        code: Code::InvalidArgument,
-        message: message.to_owned(),
-    };
-    assert_eq!(error, Err(expected));
+    assert_eq!(error.unwrap_err().kind(), ErrorKind::InvalidArgument);
     assert!(first.is_idle() && second.is_idle());
 }
 
@@ -319,7 +302,7 @@ async fn write_that_was_never_proposed_is_retried() {
             };
             reply.send(Ok(response)).unwrap();
         });
-        assert_eq!(revision, Ok(6), "{message}");
+        assert_eq!(revision.unwrap(), rev(6), "{message}");
     }
 }
 
@@ -367,7 +350,7 @@ async fn read_finds_the_only_responsive_member() {
         }
     };
     let (found, _pending) = with_timeout(async { tokio::join!(client.get("a"), serve) }).await;
-    assert_eq!(found, Ok(None));
+    assert_eq!(found.unwrap(), None);
 }
 
 #[tokio::test]
@@ -387,10 +370,7 @@ async fn writes_skip_unreachable_members() {
 #[tokio::test]
 async fn timed_out_write_has_an_unknown_outcome() {
     let mut server = Server::start().await;
-    let options = Options {
-        request_timeout: Duration::from_millis(50),
-        ..Options::default()
-    };
+    let options = Options::new().request_timeout(Duration::from_millis(50));
     let client = options.connect(&server.address).await.unwrap();
     let (error, _waits) = tokio::join!(client.put("a", "1"), server.put());
     assert_eq!(error.unwrap_err().outcome(), Outcome::Unknown);
@@ -405,10 +385,7 @@ async fn write_without_a_connection_is_not_applied() {
         .build()
         .unwrap();
     let server = runtime.spawn(Server::start()).await.unwrap();
-    let options = Options {
-        request_timeout: Duration::from_millis(100),
-        ..Options::default()
-    };
+    let options = Options::new().request_timeout(Duration::from_millis(100));
     let client = options.connect(&server.address).await.unwrap();
     runtime.shutdown_background();
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Client, Options};
+use holdfast_client::{Client, Options, Revision};
 use holdfast_proto::etcd::etcdserverpb::kv_server::{Kv, KvServer};
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::watch_server::{Watch, WatchServer};
@@ -155,6 +155,10 @@ impl Server {
         end.send(created).await;
         (end, create)
     }
+}
+
+pub(crate) fn rev(revision: i64) -> Revision {
+    Revision::new(revision).unwrap()
 }
 
 pub(crate) fn header(revision: i64) -> Option<ResponseHeader> {

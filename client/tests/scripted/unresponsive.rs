@@ -3,7 +3,7 @@
 use std::future::ready;
 use std::time::Duration;
 
-use holdfast_client::{Client, Controller, Error, Item, Options, Outcome, Tls};
+use holdfast_client::{Action, Client, Controller, Error, ErrorKind, Item, Options, Outcome};
 use tokio::net::TcpListener;
 
 use super::fake::{Server, with_timeout};
@@ -18,14 +18,9 @@ async fn silent() -> (TcpListener, String) {
 #[tokio::test]
 async fn stalled_tls_handshake_times_out() {
     let (_listener, address) = silent().await;
-    let options = Options {
-        tls: Tls {
-            ca: b"nobody".to_vec(),
-            ..Tls::default()
-        },
-        connect_timeout: Duration::from_millis(100),
-        ..Options::default()
-    };
+    let options = Options::new()
+        .ca_certificate("nobody")
+        .connect_timeout(Duration::from_millis(100));
     let error = with_timeout(options.connect(address)).await.unwrap_err();
     assert_eq!(error.outcome(), Outcome::NotApplied, "{error}");
 }
@@ -38,11 +33,8 @@ async fn login_fails_over_to_a_responsive_member() {
     // One of the two attempts goes to the unresponsive member first. The other member does not implement
     // authentication.
     for _ in 0..2 {
-        let rejected = with_timeout(client.log_in("ann", "secret")).await;
-        assert!(
-            matches!(rejected, Err(Error::Rejected { .. })),
-            "{rejected:?}"
-        );
+        let rejected = with_timeout(client.authenticate("ann", "secret")).await;
+        assert_eq!(rejected.unwrap_err().kind(), ErrorKind::Unimplemented);
     }
 }
 
@@ -50,8 +42,8 @@ async fn login_fails_over_to_a_responsive_member() {
 async fn controller_stops_while_the_cluster_is_unresponsive() {
     let (_listener, address) = silent().await;
     let client = Client::connect(address).await.unwrap();
-    let reconcile = |_: Item<u32, u32>| ready(Ok::<_, Error>(()));
+    let reconcile = |_: Item<u32, u32>| ready(Ok::<_, Error>(Action::await_change()));
     let controller = Controller::new(&client, "numbers");
     let ended = with_timeout(controller.run(reconcile, ready(()))).await;
-    assert_eq!(ended, Ok(()));
+    ended.unwrap();
 }

@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use holdfast_client::{
-    Client, Code, Error, Event, EventType, Keys, ResyncReason, Update, Watch, WatchOptions,
-};
+use holdfast_client::{Client, ErrorKind, Event, Keys, ResyncReason, Update, Watch, WatchOptions};
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{
     RangeResponse, ResponseHeader, WatchCreateRequest, WatchResponse,
@@ -13,7 +11,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use tonic::Status;
 
 use super::fake::{
-    CLUSTER, Server, ServerWatch, at, delete_event, header, kv, put_event, with_timeout,
+    CLUSTER, Server, ServerWatch, at, delete_event, header, kv, put_event, rev, with_timeout,
 };
 
 /// Opens a watch on `a/` after revision 10, and returns it with its server side.
@@ -31,15 +29,15 @@ async fn watch(server: &mut Server) -> (Watch, ServerWatch) {
 /// Drives a watch until it has connected.
 async fn accept(watch: &mut Watch, server: &mut Server) -> (ServerWatch, WatchCreateRequest) {
     tokio::select! {
-        update = watch.next() => panic!("unexpected update: {update:?}"),
+        update = watch.recv() => panic!("unexpected update: {update:?}"),
         accepted = server.accept_watch() => accepted,
     }
 }
 
 /// Returns the revisions of the next update, which must contain events.
 async fn changes(watch: &mut Watch) -> Vec<i64> {
-    match watch.next().await.unwrap() {
-        Update::Changes(events) => events.iter().map(|event| event.kv.mod_revision).collect(),
+    match watch.recv().await.unwrap() {
+        Update::Changes(events) => events.iter().map(|event| event.revision().get()).collect(),
         other => panic!("{other:?}"),
     }
 }
@@ -54,18 +52,14 @@ async fn confirm(server: &mut Server, revision: i64, key: &'static str, at: i64)
 async fn watch_starts_after_the_current_revision() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let options = WatchOptions {
-        prev_kv: true,
-        no_delete: true,
-        ..WatchOptions::default()
-    };
+    let options = WatchOptions::new().prev_kv().no_delete();
     let (watch, request) = tokio::join!(
         client.watch_with(Keys::prefix("a/"), options),
         server.respond_to_range(10, Vec::new())
     );
     assert!(!request.serializable, "the read must be linearizable");
     let mut watch = watch.unwrap();
-    assert_eq!(watch.revision(), 10);
+    assert_eq!(watch.revision(), Some(rev(10)));
     let (end, create) = accept(&mut watch, &mut server).await;
     let expected = WatchCreateRequest {
         key: "a/".into(),
@@ -87,15 +81,14 @@ async fn events_and_progress_notifications_are_delivered() {
     let (mut watch, end) = watch(&mut server).await;
     end.events(vec![put_event("a/1", 11), delete_event("a/1", 13)])
         .await;
-    let Update::Changes(events) = watch.next().await.unwrap() else {
+    let Update::Changes(events) = watch.recv().await.unwrap() else {
         panic!("no changes")
     };
-    let types: Vec<_> = events
-        .iter()
-        .map(|event: &Event| event.event_type)
-        .collect();
-    assert_eq!(types, [EventType::Put, EventType::Delete]);
-    assert_eq!(watch.revision(), 13, "the header is ahead");
+    assert!(matches!(
+        events[..],
+        [Event::Put { .. }, Event::Delete { .. }]
+    ));
+    assert_eq!(watch.revision(), Some(rev(13)), "the header is ahead");
 
     watch.request_progress();
     let mut end = end;
@@ -108,8 +101,8 @@ async fn events_and_progress_notifications_are_delivered() {
         ..at(15)
     })
     .await;
-    assert_eq!(watch.next().await, Ok(Update::Progress(15)));
-    assert_eq!(watch.revision(), 15);
+    assert_eq!(watch.recv().await.unwrap(), Update::Progress(rev(15)));
+    assert_eq!(watch.revision(), Some(rev(15)));
 }
 
 #[tokio::test]
@@ -129,7 +122,7 @@ async fn fragmented_revision_is_delivered_once_complete() {
         "revision 12 may be incomplete"
     );
     end.send(fragment(vec![put_event("a/2", 12)])).await;
-    assert!(watch.next().now_or_never().is_none());
+    assert!(watch.recv().now_or_never().is_none());
     end.events(vec![put_event("a/3", 12), put_event("a/3", 13)])
         .await;
     assert_eq!(changes(&mut watch).await, [12, 12, 12, 13]);
@@ -176,7 +169,7 @@ async fn reconnect_continues_if_the_future_is_dropped() {
     };
     let polling = async {
         loop {
-            let next = tokio::time::timeout(Duration::from_millis(1), watch.next());
+            let next = tokio::time::timeout(Duration::from_millis(1), watch.recv());
             if let Ok(update) = next.await {
                 return update;
             }
@@ -193,7 +186,7 @@ async fn assert_resync(response: Result<RangeResponse, Status>, expected: Resync
     end.events(vec![put_event("a/1", 12)]).await;
     assert_eq!(changes(&mut watch).await, [12]);
     drop(end);
-    let (update, ()) = tokio::join!(watch.next(), async {
+    let (update, ()) = tokio::join!(watch.recv(), async {
         let (_, reply) = server.range().await;
         reply.send(response).unwrap();
         let list = server.respond_to_range(8, vec![kv("a/2", 5)]).await;
@@ -206,11 +199,15 @@ async fn assert_resync(response: Result<RangeResponse, Status>, expected: Resync
         revision,
         kvs,
         reason,
+        ..
     } = update.unwrap()
     else {
         panic!("no state")
     };
-    assert_eq!((revision, kvs[0].mod_revision, reason), (8, 5, expected));
+    assert_eq!(
+        (revision, kvs[0].mod_revision, reason),
+        (rev(8), rev(5), expected)
+    );
     // The watch resumes from the listed revision, even though it is lower.
     let (_, create) = accept(&mut watch, &mut server).await;
     assert_eq!(create.start_revision, 9);
@@ -264,7 +261,7 @@ async fn compaction_triggers_a_resync() {
         ..at(50)
     })
     .await;
-    let (update, ()) = tokio::join!(watch.next(), async {
+    let (update, ()) = tokio::join!(watch.recv(), async {
         // Two pages at one revision.
         let (first, reply) = server.range().await;
         let page = RangeResponse {
@@ -282,13 +279,14 @@ async fn compaction_triggers_a_resync() {
         revision,
         kvs,
         reason,
+        ..
     } = update.unwrap()
     else {
         panic!("no state")
     };
     assert_eq!(
         (revision, kvs.len(), reason),
-        (50, 2, ResyncReason::Compacted)
+        (rev(50), 2, ResyncReason::Compacted)
     );
 }
 
@@ -318,11 +316,11 @@ async fn list_recovers_from_oversized_pages_and_lost_history() {
         let again = server.respond_to_range(20, vec![kv("a/2", 9)]).await;
         assert_eq!((&again.key[..], again.revision), (&b"a/"[..], 0));
     };
-    let (update, ()) = with_timeout(async { tokio::join!(watch.next(), serve) }).await;
+    let (update, ()) = with_timeout(async { tokio::join!(watch.recv(), serve) }).await;
     let Update::State { revision, kvs, .. } = update.unwrap() else {
         panic!("no state")
     };
-    assert_eq!((revision, kvs.len()), (20, 1));
+    assert_eq!((revision, kvs.len()), (rev(20), 1));
 }
 
 #[tokio::test]
@@ -364,7 +362,7 @@ async fn unread_watches_do_not_block_other_requests() {
     // Meanwhile, the unread events fill the connection's flow control windows.
     for _ in 0..500 {
         let (found, _) = tokio::join!(client.get("b"), server.respond_to_range(20, Vec::new()));
-        assert_eq!(found, Ok(None));
+        assert_eq!(found.unwrap(), None);
     }
 }
 
@@ -372,27 +370,20 @@ async fn unread_watches_do_not_block_other_requests() {
 async fn future_start_revision_triggers_a_resync() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let options = WatchOptions {
-        start_revision: 100,
-        ..WatchOptions::default()
-    };
+    let options = WatchOptions::new().start_revision(rev(100));
     let (watch, _) = tokio::join!(
         client.watch_with("a", options),
         server.respond_to_range(10, Vec::new())
     );
     let mut watch = watch.unwrap();
-    let (update, _) = tokio::join!(watch.next(), server.respond_to_range(10, Vec::new()));
-    let reason = ResyncReason::HistoryReplaced;
-    let kvs = Vec::new();
-    let revision = 10;
-    assert_eq!(
-        update,
-        Ok(Update::State {
-            revision,
-            kvs,
-            reason
-        })
-    );
+    let (update, _) = tokio::join!(watch.recv(), server.respond_to_range(10, Vec::new()));
+    let Update::State {
+        revision, reason, ..
+    } = update.unwrap()
+    else {
+        panic!("no state")
+    };
+    assert_eq!((revision, reason), (rev(10), ResyncReason::HistoryReplaced));
 }
 
 #[tokio::test]
@@ -400,22 +391,13 @@ async fn permission_denied_is_returned_and_can_be_retried() {
     let mut server = Server::start().await;
     let client = server.client().await;
     let mut watch = client.list_and_watch(Keys::prefix("a/"));
-    let (rejected, ()) = tokio::join!(watch.next(), async {
+    let (rejected, ()) = tokio::join!(watch.recv(), async {
         let (_, reply) = server.range().await;
         let denied = Status::permission_denied("etcdserver: permission denied");
         reply.send(Err(denied)).unwrap();
     });
-    assert!(
-        matches!(
-            &rejected,
-            Err(Error::Rejected {
-                code: Code::PermissionDenied,
-                ..
-            })
-        ),
-        "{rejected:?}"
-    );
-    let (update, _) = tokio::join!(watch.next(), server.respond_to_range(9, Vec::new()));
+    assert_eq!(rejected.unwrap_err().kind(), ErrorKind::PermissionDenied);
+    let (update, _) = tokio::join!(watch.recv(), server.respond_to_range(9, Vec::new()));
     assert!(matches!(
         update,
         Ok(Update::State {
@@ -449,13 +431,13 @@ async fn cache_syncs_with_one_list_and_reports_undecodable_values() {
     assert_eq!(**cache.get("good").unwrap().unwrap(), 7);
     let bad = cache.get("bad").unwrap_err();
     assert!(
-        matches!(&bad, Error::InvalidValue { key, .. } if key == "a/bad"),
+        bad.kind() == ErrorKind::InvalidValue && bad.to_string().contains("a/bad"),
         "{bad}"
     );
-    assert_eq!(cache.get("none"), Ok(None));
+    assert_eq!(cache.get("none").unwrap(), None);
 
     let mut changes = cache.changes();
-    let all = [changes.next().await, changes.next().await];
+    let all = [changes.recv().await, changes.recv().await];
     assert_eq!(all, ["bad", "good"]);
     let before = cache.view();
     let (end, _) = server.accept_watch().await;
@@ -464,20 +446,20 @@ async fn cache_syncs_with_one_list_and_reports_undecodable_values() {
         ..put_event("a/bad", 11)
     };
     end.events(vec![changed, delete_event("a/good", 12)]).await;
-    let all = [changes.next().await, changes.next().await];
+    let all = [changes.recv().await, changes.recv().await];
     assert_eq!(all, ["bad", "good"]);
-    let now = cache.at(12).await.unwrap();
-    assert_eq!((now.revision(), now.len()), (12, 1));
+    let now = cache.at(rev(12)).await.unwrap();
+    assert_eq!((now.revision(), now.len()), (rev(12), 1));
     assert_eq!(**now.get("bad").unwrap().unwrap(), 8);
     assert_eq!(before.len(), 2, "a view never changes");
 
     // Waiting for a later revision triggers a progress request.
     let mut end = end;
-    let (view, ()) = tokio::join!(cache.at(20), async {
+    let (view, ()) = tokio::join!(cache.at(rev(20)), async {
         end.request().await;
         end.send(at(20)).await;
     });
-    assert_eq!(view.unwrap().revision(), 20);
+    assert_eq!(view.unwrap().revision(), rev(20));
 }
 
 #[tokio::test]
@@ -493,11 +475,8 @@ async fn cache_recovers_when_permission_is_restored() {
     let (_, reply) = server.range().await;
     let denied = Status::permission_denied("etcdserver: permission denied");
     reply.send(Err(denied)).unwrap();
-    let rejected = cache.at(20).await;
-    assert!(
-        matches!(rejected, Err(Error::Rejected { .. })),
-        "{rejected:?}"
-    );
+    let rejected = cache.at(rev(20)).await;
+    assert_eq!(rejected.unwrap_err().kind(), ErrorKind::PermissionDenied);
 
     server.respond_to_range(10, Vec::new()).await;
     let (mut end, _) = server.accept_watch().await;
@@ -505,6 +484,6 @@ async fn cache_recovers_when_permission_is_restored() {
         end.request().await;
         end.send(at(20)).await;
     };
-    let (view, ()) = with_timeout(async { tokio::join!(cache.at(20), progress) }).await;
-    assert_eq!(view.unwrap().revision(), 20);
+    let (view, ()) = with_timeout(async { tokio::join!(cache.at(rev(20)), progress) }).await;
+    assert_eq!(view.unwrap().revision(), rev(20));
 }

@@ -4,7 +4,6 @@ use std::error::Error as StdError;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_client::{Client, Keys, Options};
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
@@ -15,6 +14,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     ResponseHeader, TxnRequest,
 };
 use holdfast_proto::etcd::mvccpb::KeyValue;
+use holdfast_testkit::raw::{Client, Keys, Options};
 use tonic::{Code, ConnectError, Status};
 
 use super::history::Outcome;
@@ -65,20 +65,18 @@ impl Connection {
             return Ok(client.clone());
         }
         let options = Options {
-            connect_timeout: self.timeout,
-            request_timeout: self.timeout,
+            timeout: self.timeout,
             ..Options::default()
         };
-        match options.connect(self.endpoint.clone()).await {
+        match options.connect(&self.endpoint).await {
             Ok(client) => {
-                let client = client.without_retries();
                 self.client = Some(client.clone());
                 Ok(client)
             }
             // Nothing was sent.
             Err(error) => Err(Failure {
                 outcome: Outcome::Failed,
-                error: error.to_string(),
+                error: format!("{:#}", anyhow::Error::from(error)),
             }),
         }
     }
@@ -308,7 +306,7 @@ fn finish(header: Option<ResponseHeader>, body: Body) -> Result<OpResponse, Fail
 }
 
 fn range(keys: Keys, serializable: bool) -> RangeRequest {
-    let (key, range_end) = keys.into_wire();
+    let Keys(key, range_end) = keys;
     RangeRequest {
         key,
         range_end,

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use holdfast_client::raw::StreamError;
-use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::HashKvRequest;
+use holdfast_testkit::raw::StreamError;
+use holdfast_testkit::raw::{Client, Keys};
 use tokio::time::Instant;
 
 use super::connection::Connection;

@@ -11,6 +11,8 @@ pub mod http;
 mod node;
 mod ports;
 mod programs;
+#[cfg(feature = "raw")]
+pub mod raw;
 mod seeds;
 pub mod upstream_etcd;
 mod wait;

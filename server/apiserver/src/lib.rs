@@ -7,7 +7,7 @@
 //!
 //! Each module imports only those before it in this list:
 //!
-//! - `error`, `meta`, [`options`], `metrics`, [`pki`], `flowcontrol`, `webhook`, `proxy`: shared building blocks;
+//! - `error`, `meta`, [`faults`], [`options`], `metrics`, [`pki`], `flowcontrol`, `webhook`, `proxy`: shared building blocks;
 //! - [`storage`]: the storage interface, the codec, the cacher and the reflector;
 //! - `authentication`, `authorization`;
 //! - `request`, `response`: parsed requests, content negotiation and response writers;
@@ -25,6 +25,7 @@ mod controllers;
 mod discovery;
 mod endpoints;
 mod error;
+pub mod faults;
 mod flowcontrol;
 mod meta;
 mod metrics;

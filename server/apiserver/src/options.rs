@@ -3,10 +3,13 @@
 use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_machinery::auth::oidc;
 use holdfast_net::tls::Identity;
+
+use crate::faults::FaultInjector;
 
 /// An authorizer (`--authorization-mode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,6 +206,10 @@ pub struct Options {
     pub client_ca: String,
     /// The CAs of the front proxy's certificate, as PEM.
     pub request_header_ca: String,
+    /// Whether the controllers that stand in for kube-controller-manager run.
+    pub runs_controllers: bool,
+    /// The faults of a test server.
+    pub faults: Option<Arc<FaultInjector>>,
 }
 
 /// The range of cluster IPs (`--service-cluster-ip-range`).

@@ -120,6 +120,7 @@ impl ApiServer {
                 resource_sets.clone(),
                 auth_options.clone(),
                 auth.pod_security,
+                options.runs_controllers,
             ),
             aggregator: Aggregator::new(
                 resource_sets.clone(),

@@ -111,6 +111,11 @@ pub(super) fn normalize(
 ) -> Vec<OsString> {
     let mut normalized = Vec::new();
     while let Some(argument) = arguments.next() {
+        if argument == "--" {
+            normalized.push(argument);
+            normalized.extend(arguments);
+            break;
+        }
         let Some(flag) = argument.to_str().and_then(|word| word.strip_prefix('-')) else {
             command = command.find_subcommand(&argument).unwrap_or(command);
             normalized.push(argument);

@@ -22,7 +22,7 @@ use clap::{FromArgMatches as _, Subcommand};
 use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
 
 use crate::config::{Config, Environment, syntax};
-use crate::serve;
+use crate::{envtest, serve};
 
 /// The exit code for an invalid command line, as in etcd.
 const USAGE_EXIT_CODE: u8 = 2;
@@ -50,6 +50,7 @@ Each flag can also be set by an environment variable, such as ETCD_DATA_DIR for 
 #[derive(Debug, Subcommand)]
 enum Command {
     Dev(dev::DevArgs),
+    Envtest(envtest::EnvtestArgs),
     Status(status::StatusArgs),
     /// Print the admin kubeconfig for a node's Kubernetes API
     ///
@@ -84,6 +85,10 @@ enum Invocation {
 
 /// Parses the arguments and the environment of this process, and runs the node or the subcommand.
 pub fn main() -> ExitCode {
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    if let Some(code) = envtest::run_by_name(&program) {
+        return code;
+    }
     let environment: Vec<_> = std::env::vars_os().collect();
     parse(std::env::args_os().skip(1), &environment)
         .and_then(run)
@@ -160,6 +165,7 @@ fn run(invocation: Invocation) -> Result<ExitCode, clap::Error> {
         Invocation::MarkdownHelp => print(&flags::markdown()),
         Invocation::Command(command) => match *command {
             Command::Dev(args) => dev::run(&args),
+            Command::Envtest(args) => envtest::run(&args),
             Command::Status(args) => status::run(&args)?,
             Command::Kubeconfig { data_dir } => kubeconfig::run(&data_dir),
             Command::Dump(args) => dump::run(&args),

@@ -11,8 +11,10 @@ mod values;
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_apiserver::faults::FaultInjector;
 use holdfast_net::tls::{ClientAuthMode, Settings};
 use holdfast_net::url::{ListenUrl, check_client, check_peer};
 use holdfast_store::internal::bootstrap::MemoryBudget;
@@ -56,6 +58,10 @@ pub struct Config {
     pub api_auth: holdfast_apiserver::options::AuthOptions,
     /// The range of Service cluster IPs.
     pub service_cidr: holdfast_apiserver::options::ServiceCidr,
+    /// Whether the Kubernetes API collects garbage, finalizes namespaces and so on. Has no flag.
+    pub runs_controllers: bool,
+    /// The faults that a test server injects into the Kubernetes API. Has no flag.
+    pub api_faults: Option<Arc<FaultInjector>>,
     /// Whether the etcd API rejects writes and anonymous reads of the Kubernetes API's keys.
     pub guards_registry: bool,
     /// TLS settings for the client listeners, and for status requests to other members.
@@ -269,6 +275,19 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns the configuration of a test server: one member that keeps its data in memory. Ignores the environment.
+    ///
+    /// # Panics
+    ///
+    /// Panics if a name is not a flag.
+    pub fn in_memory(flags: &[(&str, &str)]) -> Result<Self, ConfigError> {
+        // Many servers may run concurrently, so each gets few threads. There are no files to scrub.
+        let defaults = [("client-shards", "1"), ("scrub-rate", "0")];
+        let mut config = Self::load(&[&defaults, flags].concat(), &[])?;
+        config.store.is_in_memory = true;
+        Ok(config)
+    }
+
     fn from_values(values: &Values) -> Result<Self, ConfigError> {
         reject_unsupported_flags(values)?;
         check_feature_gates(values)?;
@@ -381,6 +400,8 @@ impl Config {
             advertise_address: api::advertise_address(values)?,
             api_auth: api::api_auth(values)?,
             service_cidr: api::service_cidr(values)?,
+            runs_controllers: true,
+            api_faults: None,
             guards_registry: values.boolean("guard-registry"),
             listen_client_urls,
             listen_client_http_urls,

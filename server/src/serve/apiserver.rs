@@ -51,6 +51,8 @@ pub(super) fn build(
         service_cidr: config.service_cidr,
         client_ca,
         request_header_ca,
+        runs_controllers: config.runs_controllers,
+        faults: config.api_faults.clone(),
     };
     let host = Box::new(NodeHost(node.clone()));
     ApiServer::new(storage, host, ui, auth, options, node.metrics().registry())

@@ -124,6 +124,11 @@ impl Running {
         self.listeners[listener].bound()
     }
 
+    /// Writes the buffered audit events of the Kubernetes API.
+    pub(crate) fn flush_audit_log(&self) {
+        self.api.flush_audit_log();
+    }
+
     /// Returns the Raft node.
     pub fn node(&self) -> &Node {
         &self.member.handle().node
@@ -233,7 +238,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         api_port,
         ca_bundles,
     ));
-    if !config.listen_api_urls.is_empty() || registry_guard::is_set(&node.reader().view()) {
+    let has_objects =
+        !config.listen_api_urls.is_empty() || registry_guard::is_set(&node.reader().view());
+    if has_objects && !config.listen_client_urls.is_empty() {
         certificates::log_registry_guard(&config);
     }
     if !config.listen_api_urls.is_empty() {

@@ -536,20 +536,23 @@ fn example_operator_fails_over_when_its_member_is_killed() {
         .spawn()
         .unwrap();
     let _operator = ChildGuard(operator);
-    let labels = |cluster: &Cluster, name: &str| {
-        let object = json!({ "metadata": { "name": name }, "data": { "a": "1", "b": "2" } });
+    let websites = "/apis/example.com/v1/namespaces/operated/websites";
+    let reconciles = |cluster: &Cluster, name: &str| {
+        let object = json!({
+            "apiVersion": "example.com/v1", "kind": "Website", "metadata": { "name": name }, "spec": { "html": "hello" },
+        });
         eventually("the create", || {
-            let created = cluster.send(2, &post(path.as_str(), &object)).status;
+            let created = cluster.send(2, &post(websites, &object)).status;
             // An attempt whose response was lost may have created it.
             [201, 409].contains(&created)
         });
-        eventually("labelled", || {
+        eventually("the ConfigMap", || {
             let map = cluster.send(2, &get(format!("{path}/{name}")));
-            map.status == 200 && map.json()["metadata"]["labels"]["entries"] == "2"
+            map.status == 200 && map.json()["data"]["index.html"] == "hello"
         });
     };
-    labels(&cluster, "before");
+    reconciles(&cluster, "before");
     // The operator uses the first member for as long as that member responds.
     cluster.kill(0);
-    labels(&cluster, "after");
+    reconciles(&cluster, "after");
 }

@@ -281,12 +281,8 @@ fn a_terminating_namespace_accepts_no_new_objects() {
             "message": "namespace on-its-way-out is being terminated" }])
     );
     let again = api.send(&delete(format!("{NAMESPACES}/on-its-way-out")));
-    again.assert_error(
-        409,
-        "Conflict",
-        "Operation cannot be fulfilled on namespaces \"on-its-way-out\": The system is ensuring all content is removed from \
-         this namespace.  Upon completion, this namespace will automatically be purged by the system.",
-    );
+    assert_eq!(again.status, 200);
+    assert_eq!(again.json()["status"]["phase"], "Terminating");
     let without = patch(
         MERGE,
         format!("{path}/held"),

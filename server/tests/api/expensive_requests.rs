@@ -1,11 +1,11 @@
 //! The most expensive requests that the limits allow. `holdfast-bench isolation` measures their effect on other
 //! clients.
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Op;
 use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use holdfast_testkit::raw::Client;
 use serde_json::{Value, json};
 
 use crate::harness::{Api, CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, deployment};
@@ -131,7 +131,7 @@ async fn a_transaction_with_too_many_levels_is_rejected() {
         let Op::RequestTxn(txn) = nested(&branches, &mut 0) else {
             panic!("the outermost one is a transaction");
         };
-        let client: Client = holdfast_client::raw::connect(api.etcd.clone())
+        let client: Client = holdfast_testkit::raw::connect(api.etcd.clone())
             .await
             .unwrap();
         let result = client.kv().txn(txn).await;
@@ -142,7 +142,7 @@ async fn a_transaction_with_too_many_levels_is_rejected() {
 #[tokio::test]
 async fn a_transaction_that_reads_too_many_keys_is_rejected() {
     let api = Api::start_with(&["--guard-registry=false".to_owned()]);
-    let client: Client = holdfast_client::raw::connect(api.etcd.clone())
+    let client: Client = holdfast_testkit::raw::connect(api.etcd.clone())
         .await
         .unwrap();
     let put = |number: usize| {

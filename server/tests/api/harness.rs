@@ -163,9 +163,9 @@ impl Api {
             .enable_all()
             .build();
         runtime.unwrap().block_on(async {
-            let client = holdfast_client::raw::connect(port).await.unwrap();
+            let client = holdfast_testkit::raw::connect(port).await.unwrap();
             let found = client
-                .list(holdfast_client::Keys::prefix(prefix))
+                .list(holdfast_testkit::raw::Keys::prefix(prefix))
                 .await
                 .unwrap();
             let found = found.kvs.into_iter();

@@ -492,7 +492,7 @@ fn requests_for_a_compacted_version_are_rejected_as_expired() {
         .build()
         .unwrap();
     runtime.block_on(async {
-        let client = holdfast_client::raw::connect(admin).await.unwrap();
+        let client = holdfast_testkit::raw::connect(admin).await.unwrap();
         client.compact(current).await.unwrap();
     });
     let exactly = get(format!(

@@ -2,7 +2,6 @@
 
 use std::process::Command;
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::authpb::Permission;
 use holdfast_proto::etcd::authpb::permission::Type;
 use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
@@ -11,6 +10,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     AuthUserGrantRoleRequest, AuthenticateRequest, RangeRequest,
 };
 use holdfast_testkit::Cluster;
+use holdfast_testkit::raw::Client;
 use tonic::Request;
 
 use crate::clients::Clients as _;
@@ -73,7 +73,7 @@ async fn tokens_and_permissions_are_valid_on_every_member_immediately() {
     let output = String::from_utf8(status.output().unwrap().stdout).unwrap();
     assert!(output.contains("requires authentication"), "{output}");
 
-    let root = clients[0].log_in("root", "pw").await.unwrap();
+    let root = clients[0].authenticate("root", "pw").await.unwrap();
     for round in 0..30 {
         let (from, to) = (&clients[round % 3], &clients[(round + 1) % 3]);
         let key = format!("key{round}");

@@ -1,14 +1,14 @@
 //! gRPC clients for the members of a [`Cluster`].
 
-use holdfast_client::{Client, Status};
 use holdfast_proto::etcd::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
+use holdfast_testkit::raw::{Client, MemberStatus};
 use holdfast_testkit::{Cluster, check, eventually_async};
 
 pub(crate) trait Clients {
     /// Returns a client that connects to one member and never retries.
     async fn client(&self, index: usize) -> Client;
 
-    async fn status(&self, index: usize) -> Status {
+    async fn status(&self, index: usize) -> MemberStatus {
         self.client(index).await.status().await.unwrap()
     }
 
@@ -31,7 +31,7 @@ pub(crate) trait Clients {
 impl Clients for Cluster {
     async fn client(&self, index: usize) -> Client {
         let node = self.nodes[index].as_ref().unwrap();
-        holdfast_client::raw::connect(node.endpoint.clone())
+        holdfast_testkit::raw::connect(&node.endpoint)
             .await
             .unwrap()
     }

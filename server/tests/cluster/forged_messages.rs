@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use holdfast_client::ListOptions;
 use holdfast_proto::command::membership::Voters;
 use holdfast_proto::command::{Batch, Command, Membership};
 use holdfast_proto::peer::append_response::Result as AppendResult;
@@ -310,7 +309,7 @@ async fn forged_messages_neither_stop_a_member_nor_lose_a_write() {
     for round in 0..4 {
         for (index, &id) in members.iter().enumerate() {
             let endpoint = cluster.peers[index].trim_start_matches("http://");
-            let channel = holdfast_client::raw::connect(endpoint.to_owned())
+            let channel = holdfast_testkit::raw::connect(endpoint.to_owned())
                 .await
                 .unwrap()
                 .channel();
@@ -371,7 +370,10 @@ fn start_single_member(dir: &TempDir) -> (Node, String) {
 async fn oversized_peer_request_is_rejected() {
     let dir = TempDir::new().unwrap();
     let (_node, peer) = start_single_member(&dir);
-    let channel = holdfast_client::raw::connect(peer).await.unwrap().channel();
+    let channel = holdfast_testkit::raw::connect(peer)
+        .await
+        .unwrap()
+        .channel();
     // The request has no sender ID, because the message is decoded before the sender is checked.
     let long = LeasesRequest {
         renew: vec![i64::MAX; (5 << 20) / 9],
@@ -385,7 +387,7 @@ async fn oversized_peer_request_is_rejected() {
 async fn member_rejects_peer_requests_with_its_own_id() {
     let dir = TempDir::new().unwrap();
     let (node, peer) = start_single_member(&dir);
-    let status = holdfast_client::raw::connect(node.endpoint.clone())
+    let status = holdfast_testkit::raw::connect(&node.endpoint)
         .await
         .unwrap()
         .status()
@@ -393,7 +395,10 @@ async fn member_rejects_peer_requests_with_its_own_id() {
         .unwrap();
     let request =
         crate::tls::as_member(stream::empty::<ForwardRequest>(), &status, status.member_id);
-    let channel = holdfast_client::raw::connect(peer).await.unwrap().channel();
+    let channel = holdfast_testkit::raw::connect(peer)
+        .await
+        .unwrap()
+        .channel();
     let rejected = PeerClient::new(channel).forward(request).await.unwrap_err();
     assert!(
         rejected.message().contains("which is the callee's own ID"),
@@ -437,7 +442,7 @@ async fn learner_returns_to_the_real_leader_after_following_a_forged_one() {
     let url = format!("--peer-urls={}", peers[1]);
     retry_etcdctl(&voter.endpoint, &["member", "add", "d", "--learner", &url]);
     let learner = start("d", &peers[1], "existing", &both);
-    let learner = holdfast_client::raw::connect(learner.endpoint.clone())
+    let learner = holdfast_testkit::raw::connect(&learner.endpoint)
         .await
         .unwrap();
     let status = learner.status().await.unwrap();
@@ -460,7 +465,7 @@ async fn learner_returns_to_the_real_leader_after_following_a_forged_one() {
         ..AppendRequest::default()
     };
     let request = forger.request(header.member_id, stream::iter([heartbeat]));
-    let channel = holdfast_client::raw::connect(peers[1].clone())
+    let channel = holdfast_testkit::raw::connect(peers[1].clone())
         .await
         .unwrap()
         .channel();
@@ -469,18 +474,14 @@ async fn learner_returns_to_the_real_leader_after_following_a_forged_one() {
     assert!(matches!(response.result, Some(AppendResult::Matched(_))));
 
     let voter = start("a", &peers[0], "new", &alone);
-    let client = holdfast_client::raw::connect(voter.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(&voter.endpoint)
         .await
         .unwrap();
-    let serializable = ListOptions {
-        serializable: true,
-        ..ListOptions::default()
-    };
     eventually_async("the learner to get the key", async || {
         // This fails during the election.
         let _ = client.put("key", "value").await;
         !learner
-            .list_with("key", serializable)
+            .list_serializable("key")
             .await
             .unwrap()
             .kvs

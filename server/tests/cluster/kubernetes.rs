@@ -6,8 +6,8 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use holdfast_client::Client;
 use holdfast_testkit::certificates::CertificateAuthority;
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::{Cluster, NAMES, Signal, eventually, eventually_async};
 use rustix::process::{Pid, kill_process};
 use tempfile::TempDir;
@@ -74,13 +74,9 @@ impl Drop for Process {
 /// Returns a client for each member, using the certificates in `pki`.
 async fn clients(pki: &Path, endpoints: &[String]) -> Vec<Client> {
     let read = |name: &str| std::fs::read(pki.join(name)).unwrap();
-    let options = holdfast_client::Options {
-        tls: holdfast_client::Tls {
-            ca: read("ca.crt"),
-            certificate: read("admin.crt"),
-            key: read("admin.key"),
-        },
-        ..holdfast_client::Options::default()
+    let options = holdfast_testkit::raw::Options {
+        tls: Some([read("ca.crt"), read("admin.crt"), read("admin.key")]),
+        ..holdfast_testkit::raw::Options::default()
     };
     let mut clients = Vec::new();
     for endpoint in endpoints {

@@ -3,7 +3,6 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use holdfast_client::ListOptions;
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
@@ -19,13 +18,6 @@ use tempfile::TempDir;
 
 use crate::clients::Clients as _;
 use crate::upgrade::NEXT_VERSION;
-
-fn serializable() -> ListOptions {
-    ListOptions {
-        serializable: true,
-        ..ListOptions::default()
-    }
-}
 
 #[tokio::test]
 async fn a_write_at_any_member_can_be_read_at_every_member() {
@@ -93,7 +85,7 @@ async fn member_without_quorum_serves_only_serializable_reads() {
         let rejected = client.put("key", "other").await;
         assert!(rejected.is_err());
         assert!(client.get("key").await.is_err());
-        let list = client.list_with("key", serializable()).await.unwrap();
+        let list = client.list_serializable("key").await.unwrap();
         assert_eq!(&*list.kvs[0].value, b"value");
     }
     for other in others {
@@ -203,7 +195,7 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
     let dir = cluster.dir.path().join("d");
     let mut fourth = Node::launch(&[], &dir, &flags);
     fourth.wait_for_log("ready to serve client requests");
-    let client = holdfast_client::raw::connect(fourth.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(fourth.endpoint.clone())
         .await
         .unwrap();
     let error = client.get("key-0").await.unwrap_err();
@@ -211,7 +203,7 @@ async fn members_are_added_and_removed_with_the_real_etcdctl() {
         error.to_string().contains("not supported for learner"),
         "{error}"
     );
-    let list = client.list_with("key-49", serializable()).await.unwrap();
+    let list = client.list_serializable("key-49").await.unwrap();
     assert_eq!(list.kvs.len(), 1, "the learner should have earlier writes");
 
     // Promote through a follower, which gets the learner's progress from the leader.
@@ -383,7 +375,7 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     };
     let initial_cluster = format!("first={}", peers[0]);
     let first = launch("first", 0, &initial_cluster, "new");
-    let client = holdfast_client::raw::connect(first.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(first.endpoint.clone())
         .await
         .unwrap();
     let (stop, is_stopped) = tokio::sync::watch::channel(false);
@@ -425,7 +417,7 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
         retry_etcdctl(&first.endpoint, &["member", "promote", &id]);
         wait_for_writes().await;
         let hash = async |endpoint: &str, revision: i64| {
-            let client = holdfast_client::raw::connect(endpoint.to_owned())
+            let client = holdfast_testkit::raw::connect(endpoint.to_owned())
                 .await
                 .unwrap();
             let request = HashKvRequest { revision };
@@ -448,7 +440,7 @@ async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {
     let (acknowledged, attempted) = writer.await.unwrap();
     first.wait();
     let first = launch("first", 0, &initial_cluster, "new");
-    let client = holdfast_client::raw::connect(first.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(first.endpoint.clone())
         .await
         .unwrap();
     let found = client.get("count").await.unwrap().unwrap();
@@ -550,7 +542,7 @@ async fn an_unknown_peer_is_rejected_and_logged_once() {
         request
     };
     let endpoint = cluster.peers[0].trim_start_matches("http://").to_owned();
-    let channel = holdfast_client::raw::connect(endpoint)
+    let channel = holdfast_testkit::raw::connect(endpoint)
         .await
         .unwrap()
         .channel();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use holdfast_client::{Client, ListOptions};
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use tempfile::TempDir;
 
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
 
 async fn client(node: &Node) -> Client {
-    holdfast_client::raw::connect(node.endpoint.clone())
+    holdfast_testkit::raw::connect(&node.endpoint)
         .await
         .unwrap()
 }
@@ -93,10 +93,8 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     // Without quorum, the survivor serves no linearizable reads.
     let survivor_node = cluster.launch(survivor);
     let read = async {
-        holdfast_client::raw::connect(survivor_node.endpoint.clone())
-            .await?
-            .get("key-0")
-            .await
+        let client = holdfast_testkit::raw::connect(&survivor_node.endpoint).await?;
+        anyhow::Ok(client.get("key-0").await?)
     };
     let response = tokio::time::timeout(QUIET_PERIOD, read).await;
     assert!(!matches!(response, Ok(Ok(_))));
@@ -185,12 +183,8 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     new.wait_for_log("ready to serve client requests");
     let joined = client(&new).await;
     for key in ["key-19", "unanswered", "after", "beside"] {
-        let options = ListOptions {
-            serializable: true,
-            ..ListOptions::default()
-        };
         eventually_async(key, async || {
-            !joined.list_with(key, options).await.unwrap().kvs.is_empty()
+            !joined.list_serializable(key).await.unwrap().kvs.is_empty()
         })
         .await;
     }

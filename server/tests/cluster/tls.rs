@@ -50,13 +50,13 @@ async fn connect(
     certificate_name: &str,
 ) -> Result<PeerClient<Channel>, String> {
     let read = |name: &str| std::fs::read(ca.file(name)).unwrap();
-    let options = holdfast_client::Options {
-        tls: holdfast_client::Tls {
-            ca: read("ca.crt"),
-            certificate: read(&format!("{certificate_name}.crt")),
-            key: read(&format!("{certificate_name}.key")),
-        },
-        ..holdfast_client::Options::default()
+    let options = holdfast_testkit::raw::Options {
+        tls: Some([
+            read("ca.crt"),
+            read(&format!("{certificate_name}.crt")),
+            read(&format!("{certificate_name}.key")),
+        ]),
+        ..holdfast_testkit::raw::Options::default()
     };
     let connected = options.connect(cluster.peers[0].clone()).await;
     Ok(PeerClient::new(
@@ -67,7 +67,7 @@ async fn connect(
 /// Builds a peer request to the member `to` that claims to come from the member `from`.
 pub(crate) fn as_member<T>(
     message: T,
-    to: &holdfast_client::Status,
+    to: &holdfast_testkit::raw::MemberStatus,
     from: u64,
 ) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
@@ -175,7 +175,7 @@ async fn peer_must_present_a_valid_certificate_for_the_member_it_claims_to_be() 
     }
     // Without a certificate or without TLS, there is no response at all.
     let bare = cluster.peers[0].replace("https:", "http:");
-    let bare = holdfast_client::raw::connect(bare)
+    let bare = holdfast_testkit::raw::connect(bare)
         .await
         .map(|client| client.channel());
     if let Ok(channel) = bare {
@@ -260,7 +260,7 @@ async fn restarted_member_follows_a_leader_that_was_added_while_it_was_down() {
     let mut fourth = Node::launch(&[], &cluster.dir.path().join("d"), &arguments);
     fourth.wait_for_log("ready to serve client requests");
 
-    let new = holdfast_client::raw::connect(fourth.endpoint.clone())
+    let new = holdfast_testkit::raw::connect(&fourth.endpoint)
         .await
         .unwrap();
     eventually_async("the new member to lead", async || {

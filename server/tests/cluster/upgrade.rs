@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_client::{Keys, ListOptions};
 use holdfast_state::FEATURE_LEVEL;
+use holdfast_testkit::raw::Keys;
 use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -42,7 +42,7 @@ async fn write(index: usize, shared: Arc<Shared>) -> Vec<String> {
     let is_stopped = || shared.is_stopped.load(Ordering::Relaxed);
     while !is_stopped() {
         let endpoint = shared.endpoints[index].clone();
-        if let Ok(client) = holdfast_client::raw::connect(endpoint).await {
+        if let Ok(client) = holdfast_testkit::raw::connect(endpoint).await {
             while !is_stopped() {
                 attempted += 1;
                 let key = format!("{index}/{attempted}");
@@ -83,13 +83,9 @@ impl Load {
             acknowledged.extend(writer.await.unwrap());
         }
         cluster.wait_for_consistency().await;
-        let serializable = ListOptions {
-            serializable: true,
-            ..ListOptions::default()
-        };
         for (index, name) in NAMES.iter().enumerate() {
             let client = cluster.client(index).await;
-            let found = client.list_with(Keys::all(), serializable).await.unwrap();
+            let found = client.list_serializable(Keys::all()).await.unwrap();
             let found: BTreeSet<_> = found.kvs.into_iter().map(|kv| kv.key).collect();
             let is_lost = |key: &&String| !found.contains(key.as_bytes());
             let lost: Vec<_> = acknowledged.iter().filter(is_lost).collect();

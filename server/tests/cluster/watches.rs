@@ -2,41 +2,26 @@
 
 use std::time::Duration;
 
-use holdfast_client::raw::{Stream, StreamError, StreamOptions};
-use holdfast_client::{Client, Keys, Options};
+use holdfast_testkit::raw::{Client, Keys, Stream, StreamError};
 use holdfast_testkit::{Cluster, Signal, TIMEOUT, eventually_async};
 use tonic::Code;
 
 use crate::clients::Clients as _;
 
-/// Returns a client for each member, whose connection survives a long pause of that member.
 async fn clients(cluster: &Cluster) -> Vec<Client> {
     let mut clients = Vec::new();
-    for url in &cluster.clients {
-        let options = Options {
-            keep_alive: Duration::from_secs(600),
-            ..Options::default()
-        };
-        clients.push(
-            options
-                .connect(url.clone())
-                .await
-                .unwrap()
-                .without_retries(),
-        );
+    for index in 0..cluster.clients.len() {
+        clients.push(cluster.client(index).await);
     }
     clients
 }
 
-async fn watch(client: &Client, options: impl Into<StreamOptions>) -> Result<Stream, StreamError> {
-    client.stream(Keys::prefix("small"), options).await
+async fn watch(client: &Client, start_revision: i64) -> Result<Stream, StreamError> {
+    client.stream(Keys::prefix("small"), start_revision).await
 }
 
-fn with_leader() -> StreamOptions {
-    StreamOptions {
-        require_leader: true,
-        ..StreamOptions::default()
-    }
+async fn watch_with_leader(client: &Client) -> Result<Stream, StreamError> {
+    client.stream_with_leader(Keys::prefix("small")).await
 }
 
 /// Returns the values of the next `count` events.
@@ -72,7 +57,7 @@ async fn isolate(is_leader: bool) {
     let index = if is_leader { leader } else { (leader + 1) % 3 };
     // A watch starts at its member's applied revision. A linearizable read ensures that this includes the put.
     clients[index].get("small").await.unwrap();
-    let mut requires_leader = watch(&clients[index], with_leader()).await.unwrap();
+    let mut requires_leader = watch_with_leader(&clients[index]).await.unwrap();
     let mut open = watch(&clients[index], 2).await.unwrap();
     cluster.put(index, "small", "with a leader").await;
     assert_eq!(values(&mut requires_leader, 1).await, ["with a leader"]);
@@ -87,7 +72,7 @@ async fn isolate(is_leader: bool) {
         .unwrap();
     assert_no_leader(&end.unwrap_err());
     // A new watch that requires a leader is rejected. Other watches are served from local state.
-    assert_no_leader(&watch(&clients[index], with_leader()).await.unwrap_err());
+    assert_no_leader(&watch_with_leader(&clients[index]).await.unwrap_err());
     let mut local = watch(&clients[index], 2).await.unwrap();
     assert_eq!(values(&mut local, 2).await, ["before", "with a leader"]);
     let quiet = tokio::time::timeout(Duration::from_secs(1), open.next()).await;
@@ -101,7 +86,7 @@ async fn isolate(is_leader: bool) {
     assert_eq!(values(&mut local, 1).await, ["after"]);
     // The member may learn of the new leader slightly later than of the write.
     let mut again = eventually_async("a leader", async || {
-        watch(&clients[index], with_leader())
+        watch_with_leader(&clients[index])
             .await
             .inspect_err(assert_no_leader)
     })

@@ -4,6 +4,7 @@
 
 mod dev;
 mod drop_in;
+mod envtest;
 mod etcd_import;
 mod flags;
 mod migrate;

@@ -4,17 +4,17 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::{CompactionRequest, RangeRequest};
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::engine::{StateEngine, Step};
 use holdfast_state::schema;
 use holdfast_state::schema::ColumnFamily;
+use holdfast_testkit::raw::{Client, Keys};
 use holdfast_testkit::{Node, eventually, eventually_async, http};
 use tonic::{Code, Request};
 
 async fn connect(node: &Node) -> Client {
-    holdfast_client::raw::connect(format!("http://{}", node.endpoint))
+    holdfast_testkit::raw::connect(format!("http://{}", node.endpoint))
         .await
         .unwrap()
 }

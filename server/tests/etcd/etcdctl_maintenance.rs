@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
 use holdfast_testkit::Node;
+use holdfast_testkit::raw::Client;
 
 /// Runs etcdctl. Returns its stdout on success and its stderr on failure.
 async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
@@ -28,7 +28,7 @@ async fn etcdctl(node: &Node, arguments: &[&str]) -> Result<String, String> {
 async fn start(flags: &[&str]) -> (tempfile::TempDir, Node, Client) {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start_with(&dir.path().join("data"), flags);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     (dir, node, client)

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::process::Command;
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, HashRequest, PutRequest, RequestOp,
     TxnRequest,
 };
 use holdfast_testkit::Node;
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::upstream_etcd::Etcd;
 use holdfast_testkit::upstream_etcd::peer_url;
 use rand::rngs::StdRng;
@@ -21,7 +21,7 @@ const STEPS: usize = 1_500;
 /// Starts the real etcd, and connects to it.
 async fn etcd_on(data_dir: &Path) -> (Etcd, Client) {
     let etcd = Etcd::start_on(data_dir, &peer_url(), &["--unsafe-no-fsync"]);
-    let client = holdfast_client::raw::connect(etcd.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(&etcd.endpoint)
         .await
         .unwrap();
     (etcd, client)
@@ -175,7 +175,7 @@ async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
     let mut rng = StdRng::seed_from_u64(seed);
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("holdfast"));
-    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+    let ours = holdfast_testkit::raw::connect(&node.endpoint)
         .await
         .unwrap();
     let (etcd, theirs) = etcd_on(&dir.path().join("etcd")).await;
@@ -222,7 +222,7 @@ async fn hash_kv_is_the_same_as_in_etcd_after_random_commands() {
 async fn hash_without_live_keys_matches_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("holdfast"));
-    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+    let ours = holdfast_testkit::raw::connect(&node.endpoint)
         .await
         .unwrap();
     let (_etcd, theirs) = etcd_on(&dir.path().join("etcd")).await;
@@ -274,7 +274,7 @@ async fn hash_without_live_keys_matches_etcd() {
 async fn the_hash_changes_with_the_data_and_etcdctl_prints_the_kv_hash() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("data"));
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(&node.endpoint)
         .await
         .unwrap();
     let hash = async || {

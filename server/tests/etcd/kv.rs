@@ -1,6 +1,5 @@
 //! The semantics of etcd's KV service over gRPC.
 
-use holdfast_client::{Client, Keys, ListOptions};
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::response_op::Response;
@@ -11,6 +10,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_proto::health::HealthCheckRequest;
 use holdfast_proto::health::health_check_response::ServingStatus;
 use holdfast_testkit::Node;
+use holdfast_testkit::raw::{Client, Keys};
 use prost::Message;
 use tonic::{Code, Status};
 
@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 async fn start() -> (tempfile::TempDir, Node, Client) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let node = Node::start(&dir.path().join("data"));
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .expect("the node should accept connections");
     (dir, node, client)
@@ -39,7 +39,7 @@ fn op(request: Request) -> RequestOp {
 }
 
 fn prefix(prefix: &'static str) -> RangeRequest {
-    let (key, range_end) = Keys::prefix(prefix).into_wire();
+    let Keys(key, range_end) = Keys::prefix(prefix);
     RangeRequest {
         key,
         range_end,
@@ -353,12 +353,8 @@ async fn the_compacted_revision_is_readable_and_the_one_before_is_not() {
         client.put("a", value).await.unwrap();
     }
     client.compact(3).await.unwrap();
-    let at = |revision| ListOptions {
-        revision,
-        ..ListOptions::default()
-    };
     assert_eq!(
-        &client.list_with("a", at(3)).await.unwrap().kvs[0].value[..],
+        &client.list_at("a", 3).await.unwrap().kvs[0].value[..],
         b"2"
     );
     let compacted = "etcdserver: mvcc: required revision has been compacted";

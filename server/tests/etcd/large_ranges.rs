@@ -1,17 +1,17 @@
 //! Large ranges return the same data whether they are read whole, in pages or as a stream.
 
-use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use holdfast_proto::etcd::mvccpb::KeyValue;
 use holdfast_testkit::Node;
+use holdfast_testkit::raw::{Client, Keys};
 
 /// Starts a node with so little memory that most values are on disk.
 async fn start(dir: &tempfile::TempDir) -> (Node, Client) {
     let data_dir = dir.path().join("data");
     let node = Node::start_with(&data_dir, &["--memory-budget", "64MiB"]);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(&node.endpoint)
         .await
         .unwrap();
     (node, client)
@@ -38,7 +38,7 @@ async fn load(client: &Client, keys: usize, value: &[u8]) {
 }
 
 fn all() -> RangeRequest {
-    let (key, range_end) = Keys::prefix("key/").into_wire();
+    let Keys(key, range_end) = Keys::prefix("key/");
     RangeRequest {
         key,
         range_end,
@@ -138,7 +138,7 @@ async fn unread_range_streams_do_not_block_other_ranges() {
     let mut unread = Vec::new();
     for _ in 0..4 {
         // Unread streams, each of which fills its own connection.
-        let idle = holdfast_client::raw::connect(node.endpoint.clone())
+        let idle = holdfast_testkit::raw::connect(&node.endpoint)
             .await
             .unwrap();
         let mut kv = idle.kv().max_decoding_message_size(usize::MAX);

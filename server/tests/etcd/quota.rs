@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest,
     PutRequest, RangeRequest, RequestOp, StatusRequest, StatusResponse, TxnRequest,
 };
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::{Node, eventually_async};
 use tonic::{Code, Status};
 
@@ -25,7 +25,7 @@ async fn start_in(dir: &Path, quota: i64) -> (Node, Client) {
     let quota = quota.to_string();
     let flags = ["--quota-backend-bytes", &quota];
     let node = Node::start_with(&dir.join("data"), &flags);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .expect("the node should accept connections");
     (node, client)
@@ -192,7 +192,7 @@ async fn a_full_database_rejects_puts_until_space_is_freed_and_the_alarm_is_clea
     let quota = QUOTA.to_string();
     let flags = ["--quota-backend-bytes", &quota];
     let node = Node::start_with(&dir.path().join("data"), &flags);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .expect("the node should accept connections");
     assert_eq!(alarms(&client).await, [raised]);

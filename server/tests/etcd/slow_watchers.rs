@@ -61,7 +61,7 @@ async fn read_all(watch: &mut Streaming<WatchResponse>) {
 async fn a_thousand_unread_watchers_fall_behind_and_lose_no_events() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("data"));
-    let writer = holdfast_client::raw::connect(node.endpoint.clone())
+    let writer = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     let mut reader = watch(&connect(&node).await, "w0".to_owned()).await;

@@ -6,13 +6,13 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, HashKvRequest, PutRequest, RangeRequest, RequestOp,
     SnapshotRequest, TxnRequest,
 };
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
+use holdfast_testkit::raw::{Client, Keys};
 use holdfast_testkit::upstream_etcd::Etcd;
 use holdfast_testkit::upstream_etcd::check_version;
 use holdfast_testkit::upstream_etcd::peer_url;
@@ -216,7 +216,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     let path = |name: &str| dir.path().join(name);
     let peer = peer_url();
     let etcd = Etcd::start_on(&path("etcd"), &peer, &["--unsafe-no-fsync"]);
-    let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
+    let theirs = holdfast_testkit::raw::connect(etcd.endpoint.clone())
         .await
         .unwrap();
     fill(&theirs, &mut rng, 150).await;
@@ -253,7 +253,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     ]);
     for data in [&bare, &data] {
         let node = Node::start(data);
-        let ours = holdfast_client::raw::connect(node.endpoint.clone())
+        let ours = holdfast_testkit::raw::connect(node.endpoint.clone())
             .await
             .unwrap();
         assert_eq!(read_contents(&ours).await, expected);
@@ -262,7 +262,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
 
     // The node accepts writes and keeps them across a restart. A kill loses none of the restored data.
     let node = Node::start(&data);
-    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+    let ours = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     assert_eq!(
@@ -272,7 +272,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     fill(&ours, &mut rng, 40).await;
     node.kill();
     let node = Node::start(&data);
-    let ours = holdfast_client::raw::connect(node.endpoint.clone())
+    let ours = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     let expected = read_contents(&ours).await;
@@ -310,7 +310,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
         ],
     );
     let etcd = Etcd::start_on(&again, &peer, &["--unsafe-no-fsync"]);
-    let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
+    let theirs = holdfast_testkit::raw::connect(etcd.endpoint.clone())
         .await
         .unwrap();
     assert_eq!(read_contents(&theirs).await, expected);
@@ -326,7 +326,7 @@ async fn data_moves_from_etcd_to_holdfast_and_back() {
     run_tool("etcdutl", &["snapshot", "status", text(&path("third.db"))]);
     drop(etcd);
     let etcd = Etcd::start_on(&again, &peer, &["--unsafe-no-fsync"]);
-    let theirs = holdfast_client::raw::connect(etcd.endpoint.clone())
+    let theirs = holdfast_testkit::raw::connect(etcd.endpoint.clone())
         .await
         .unwrap();
     assert_eq!(read_contents(&theirs).await, expected);
@@ -338,7 +338,7 @@ async fn snapshot_restores_on_another_node_with_or_without_a_revision_bump() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     let node = Node::start(&path("first"));
-    let first = holdfast_client::raw::connect(node.endpoint.clone())
+    let first = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     fill(&first, &mut rng, 100).await;
@@ -349,7 +349,7 @@ async fn snapshot_restores_on_another_node_with_or_without_a_revision_bump() {
 
     run_ok(&["restore", text(&file), "--data-dir", text(&path("second"))]);
     let node = Node::start(&path("second"));
-    let second = holdfast_client::raw::connect(node.endpoint.clone())
+    let second = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     assert_eq!(read_contents(&second).await, expected);
@@ -377,7 +377,7 @@ async fn snapshot_restores_on_another_node_with_or_without_a_revision_bump() {
         "other",
     ]);
     let node = Node::start_with(&bumped, &["--wal-dir", text(&wal)]);
-    let third = holdfast_client::raw::connect(node.endpoint.clone())
+    let third = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     let found = read_latest(&third).await;
@@ -420,7 +420,7 @@ async fn read_latest(client: &Client) -> (i64, Vec<KeyValue>) {
 async fn a_snapshot_stream_has_the_same_format_as_in_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(&dir.path().join("data"));
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     client.put("k", vec![b'v'; 200_000]).await.unwrap();
@@ -452,7 +452,7 @@ async fn the_number_of_snapshots_is_limited_and_no_files_are_left_behind() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let node = Node::start(&data);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     for number in 0..30 {
@@ -597,7 +597,7 @@ async fn a_killed_restore_leaves_no_usable_data_dir_and_can_be_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);
     let node = Node::start(&path("first"));
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     for number in 0..40 {
@@ -655,7 +655,7 @@ async fn a_killed_restore_leaves_no_usable_data_dir_and_can_be_repeated() {
         run_ok(&["restore", text(&file), "--data-dir", text(&data)]);
     }
     let node = Node::start(&data);
-    let client = holdfast_client::raw::connect(node.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     assert_eq!(read_contents(&client).await, expected);
@@ -697,7 +697,7 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
     let dir = tempfile::tempdir().unwrap();
     let backup = dir.path().join("backup");
     let source = Node::start(&dir.path().join("source"));
-    let client = holdfast_client::raw::connect(source.endpoint.clone())
+    let client = holdfast_testkit::raw::connect(source.endpoint.clone())
         .await
         .unwrap();
     client.put("key", "saved").await.unwrap();
@@ -707,7 +707,7 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
     let mut nodes = Vec::from([0, 1, 2].map(|index| restore_member(&first, &urls, index, &backup)));
     for node in &mut nodes {
         node.wait_for_log("ready to serve client requests");
-        let client = holdfast_client::raw::connect(node.endpoint.clone())
+        let client = holdfast_testkit::raw::connect(node.endpoint.clone())
             .await
             .unwrap();
         client.put("key", "later").await.unwrap();
@@ -723,7 +723,7 @@ async fn a_backup_can_be_restored_a_second_time_machine_by_machine() {
     }
     for node in &mut nodes {
         node.wait_for_log("ready to serve client requests");
-        let client = holdfast_client::raw::connect(node.endpoint.clone())
+        let client = holdfast_testkit::raw::connect(node.endpoint.clone())
             .await
             .unwrap();
         assert_eq!(&*client.get("key").await.unwrap().unwrap().value, b"saved");
@@ -736,7 +736,7 @@ async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let (early, late) = (dir.path().join("early"), dir.path().join("late"));
     let node = Node::start(&dir.path().join("source"));
-    let source = holdfast_client::raw::connect(node.endpoint.clone())
+    let source = holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap();
     source.put("key", "value").await.unwrap();
@@ -749,7 +749,7 @@ async fn a_member_restored_from_another_snapshot_cannot_join_the_others() {
     nodes[2].wait_for_log("belongs to cluster");
     for node in &mut nodes[..2] {
         node.wait_for_log("ready to serve client requests");
-        let client = holdfast_client::raw::connect(node.endpoint.clone())
+        let client = holdfast_testkit::raw::connect(node.endpoint.clone())
             .await
             .unwrap();
         client.put("after", "value").await.unwrap();

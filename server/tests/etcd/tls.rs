@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use holdfast_client::Client;
 use holdfast_net::tls::{Identity, Protocol, Settings, Tls};
 use holdfast_testkit::Node;
 use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::http as http1;
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::upstream_etcd;
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
@@ -86,13 +86,9 @@ impl SecureNode {
 
     async fn client(&self) -> Client {
         let read = |name| std::fs::read(self.ca.file(name)).unwrap();
-        let options = holdfast_client::Options {
-            tls: holdfast_client::Tls {
-                ca: read("ca.crt"),
-                certificate: read("alice.crt"),
-                key: read("alice.key"),
-            },
-            ..holdfast_client::Options::default()
+        let options = holdfast_testkit::raw::Options {
+            tls: Some([read("ca.crt"), read("alice.crt"), read("alice.key")]),
+            ..holdfast_testkit::raw::Options::default()
         };
         let url = format!("https://{}", self.endpoint);
         options.connect(url).await.unwrap()
@@ -215,7 +211,7 @@ async fn every_client_type_works_with_a_client_certificate() {
             .await
             .is_err()
     );
-    let rejected = holdfast_client::raw::connect(endpoint.clone()).await;
+    let rejected = holdfast_testkit::raw::connect(endpoint.clone()).await;
     if let Ok(client) = rejected {
         assert!(client.get("key").await.is_err());
     }
@@ -296,7 +292,7 @@ async fn watch_survives_certificate_rotation() {
     CertificateAuthority::new(Path::new(&secure.ca.file("")), "ca");
     assert_eq!(client.put("key", "1").await.unwrap(), 2);
     let batch = watch.next().await.unwrap();
-    assert_eq!(batch.revision, 2);
+    assert_eq!(batch.events[0].kv.as_ref().unwrap().mod_revision, 2);
     let stream = TcpStream::connect(&secure.endpoint).await.unwrap();
     let stream = connector(&secure.ca, "alice")
         .connect("127.0.0.1", stream)

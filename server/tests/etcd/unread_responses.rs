@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as TxnOp;
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 use holdfast_server::Running;
 use holdfast_server::cli::parse_config;
 use holdfast_testkit::eventually_async;
+use holdfast_testkit::raw::{Client, Keys};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -48,7 +48,7 @@ impl Fixture {
         let started = spawn_blocking(move || holdfast_server::start(config)).await;
         let running = started.unwrap().unwrap();
         let address = running.client_addr().to_string();
-        let client = holdfast_client::raw::connect(address).await.unwrap();
+        let client = holdfast_testkit::raw::connect(address).await.unwrap();
         for numbers in (0..KEYS).collect::<Vec<_>>().chunks(100) {
             let put = |number: &usize| RequestOp {
                 request: Some(TxnOp::RequestPut(PutRequest {
@@ -93,7 +93,7 @@ impl Fixture {
 }
 
 fn all() -> RangeRequest {
-    let (key, range_end) = Keys::prefix("key/").into_wire();
+    let Keys(key, range_end) = Keys::prefix("key/");
     RangeRequest {
         key,
         range_end,

@@ -6,8 +6,8 @@ use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_client::Client;
 use holdfast_testkit::fault::traced;
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::{Node, check, eventually_async};
 use serde_json::Value;
 
@@ -83,7 +83,7 @@ fn flip(file: &Path, offset: u64) {
 }
 
 async fn connect(node: &Node) -> Client {
-    holdfast_client::raw::connect(node.endpoint.clone())
+    holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap()
 }
@@ -360,12 +360,9 @@ async fn corrupt_database_is_reported_and_never_returns_wrong_data() {
         if node.becomes_ready() {
             // Files that are not read at startup are read by the first request that needs them.
             let client = connect(&node).await;
-            let past = holdfast_client::ListOptions {
-                revision: 5,
-                ..Default::default()
-            };
+            let past = 5;
             match client
-                .list_with(holdfast_client::Keys::prefix("key"), past)
+                .list_at(holdfast_testkit::raw::Keys::prefix("key"), past)
                 .await
             {
                 Ok(list) => {

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     StatusRequest, TxnRequest,
 };
 use holdfast_testkit::disk::Disk;
+use holdfast_testkit::raw::Client;
 use holdfast_testkit::{Node, eventually, eventually_async};
 use rustix::process::Signal;
 use tokio::task::JoinHandle;
@@ -20,7 +20,7 @@ const MIB: u64 = 1 << 20;
 const FLAGS: [&str; 2] = ["--memory-budget", "64MiB"];
 
 async fn connect(node: &Node) -> Client {
-    let client = holdfast_client::raw::connect(node.endpoint.clone()).await;
+    let client = holdfast_testkit::raw::connect(node.endpoint.clone()).await;
     client.expect("the node should accept connections")
 }
 

@@ -5,17 +5,17 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
-use holdfast_client::{Client, Keys};
 use holdfast_state::engine::StateEngine;
 use holdfast_state::engine::checkpoint::MAX_CHUNK_BYTES;
 use holdfast_state::engine::dirs::DbDirs;
 use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
 use holdfast_state::snapshot::{Received, ReceivedState};
 use holdfast_state::{Options, StateMachine};
+use holdfast_testkit::raw::{Client, Keys};
 use holdfast_testkit::{Node, Signal};
 
 async fn connect(node: &Node) -> Client {
-    holdfast_client::raw::connect(format!("http://{}", node.endpoint))
+    holdfast_testkit::raw::connect(format!("http://{}", node.endpoint))
         .await
         .unwrap()
 }

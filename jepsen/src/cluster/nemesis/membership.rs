@@ -4,11 +4,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberRemoveRequest, MoveLeaderRequest,
 };
+use holdfast_testkit::raw::Client;
 
 use super::{Injection, Nemesis, sleep};
 use crate::cluster::connection::Connection;

@@ -36,6 +36,8 @@ pub(crate) struct Admission {
     resource_sets: Arc<ResourceSetCache>,
     auth_options: Arc<AuthOptions>,
     pod_security: podsecurity::Configuration,
+    /// See [`Options::runs_controllers`](crate::options::Options::runs_controllers).
+    runs_controllers: bool,
     configurations: ConfigurationCache,
     long_evaluations: Offload,
 }
@@ -47,6 +49,7 @@ impl Admission {
         resource_sets: Arc<ResourceSetCache>,
         auth_options: Arc<AuthOptions>,
         pod_security: podsecurity::Configuration,
+        runs_controllers: bool,
     ) -> Self {
         Self {
             storage,
@@ -54,6 +57,7 @@ impl Admission {
             resource_sets,
             auth_options,
             pod_security,
+            runs_controllers,
             configurations: ConfigurationCache::default(),
             long_evaluations: Offload::new(MAX_LONG_EVALUATIONS),
         }

@@ -1,8 +1,8 @@
 //! The built-in controllers: bootstrap objects, namespaces, garbage collection, volume protection, quota usage,
 //! ClusterRole aggregation and CRDs. Only the leader runs them. A new leader starts from the stored state.
 //!
-//! kube-controller-manager has most of these controllers too. While it holds its lease, only those run here that are part
-//! of kube-apiserver: bootstrap, endpoints, CRDs, APIServices and flow control.
+//! kube-controller-manager has most of these controllers too. While it holds its lease, and in envtest, only those run
+//! here that are part of kube-apiserver: bootstrap, endpoints, CRDs, APIServices and flow control.
 
 mod autoregister;
 mod availability;
@@ -128,12 +128,12 @@ async fn run_tasks(
 ) -> Result<(), Status> {
     let storage = &registry.storage;
     storage.read_barrier().await?;
-    let defers_to_controller_manager = has_controller_manager(registry)?;
+    let defers_to_controller_manager = defers(registry)?;
     let prefix = match defers_to_controller_manager {
         true => meta::crds().key("", ""),
         false => OBJECT_PREFIX.to_owned(),
     };
-    if defers_to_controller_manager {
+    if defers_to_controller_manager && registry.options.runs_controllers {
         tracing::info!(
             "kube-controller-manager holds its lease, so this member leaves garbage collection, namespaces and quotas to it"
         );
@@ -188,7 +188,7 @@ async fn run_tasks(
                 Err(_) => return Ok(()),
             },
             () = tokio::time::sleep_until(next_resync) => {
-                if has_controller_manager(registry)? != defers_to_controller_manager {
+                if defers(registry)? != defers_to_controller_manager {
                     return Ok(());
                 }
                 next_resync = Instant::now() + RESYNC_INTERVAL;
@@ -202,6 +202,11 @@ async fn run_tasks(
             }
         }
     }
+}
+
+/// Returns whether the controllers of kube-controller-manager must not run here.
+fn defers(registry: &Registry) -> Result<bool, Status> {
+    Ok(!registry.options.runs_controllers || has_controller_manager(registry)?)
 }
 
 /// Returns whether a kube-controller-manager holds an unexpired lease.

@@ -226,6 +226,8 @@ impl Handler {
     ) -> Result<Response<Body>, Status> {
         check_verb_supported(&request)?;
         options::validate(&request)?;
+        let faults = self.registry.options.faults.as_ref();
+        let faults = faults.filter(|faults| faults.applies_to(&request.resource, &request.headers));
         if request.verb == "watch" {
             // An administrator may start thousands of watches concurrently, which is more than the queue holds.
             let seat = match request.auth.user.is_in_group(MASTERS_GROUP) {
@@ -233,7 +235,7 @@ impl Handler {
                 false => Some(self.seat(&self.flow_control, &request, context).await?),
             };
             let budget = seat.as_ref().map(Seat::response_budget).unwrap_or_default();
-            return self.registry.watch(&request, budget).await;
+            return self.registry.watch(&request, budget, faults.cloned()).await;
         }
         // Read the body first, so that a slow client does not occupy a seat.
         if !context.info.is_read() {
@@ -250,7 +252,10 @@ impl Handler {
             (None, None) => self.seat(&self.flow_control, &request, context).await?,
         };
         context.audit_context.record_request(&request);
-        let response = self.handle_with_current_crd(&mut request).await;
+        let response = match faults {
+            Some(faults) => Box::pin(self.handle_with_faults(&mut request, faults)).await,
+            None => self.handle_with_current_crd(&mut request).await,
+        };
         let notes = request.recorder.take();
         context.audit_context.record_admission(notes.annotations);
         let mut response = match response {
@@ -282,7 +287,7 @@ impl Handler {
     }
 
     /// Executes a request. If it is rejected and its CRD has changed in the meantime, retries it with the new CRD.
-    async fn handle_with_current_crd(
+    pub(super) async fn handle_with_current_crd(
         self: &Arc<Self>,
         request: &mut Request,
     ) -> Result<RestResponse, Status> {

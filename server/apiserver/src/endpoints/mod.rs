@@ -2,6 +2,7 @@
 //! the registry.
 
 mod connect;
+mod faults;
 pub(crate) mod filters;
 pub(crate) mod handlers;
 pub(crate) mod health;

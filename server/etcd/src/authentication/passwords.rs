@@ -57,7 +57,10 @@ impl PasswordHasher {
         for _ in 0..threads {
             let queue = queue.clone();
             let work = move || {
-                if let Err(error) = rustix::process::nice(NICE) {
+                // Elsewhere, this would affect the whole process.
+                if cfg!(target_os = "linux")
+                    && let Err(error) = rustix::process::nice(NICE)
+                {
                     tracing::warn!(%error, "failed to lower the priority of password hashing");
                 }
                 while let Some(job) = next(&queue) {

@@ -7,11 +7,11 @@ mod matrix;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_client::raw::StreamError;
-use holdfast_client::{Client, Code, Error, Keys, Options};
 use holdfast_proto::etcd::etcdserverpb::AuthenticateRequest;
 use holdfast_proto::etcd::etcdserverpb::auth_client::AuthClient;
 use holdfast_testkit::http::{self, Response};
+use holdfast_testkit::raw::StreamError;
+use holdfast_testkit::raw::{Client, Keys, Options};
 use holdfast_testkit::upstream_etcd;
 use holdfast_testkit::upstream_etcd::Etcd;
 use holdfast_testkit::upstream_etcd::run_tool;
@@ -80,7 +80,7 @@ fn error_of(response: &Response) -> (i64, String) {
 }
 
 async fn connect(node: &Node) -> Client {
-    holdfast_client::raw::connect(node.endpoint.clone())
+    holdfast_testkit::raw::connect(node.endpoint.clone())
         .await
         .unwrap()
 }
@@ -99,8 +99,8 @@ async fn watch_ends_when_its_permission_is_revoked() {
         "{ended:?}"
     );
 
-    let ann = open.log_in("ann", PASSWORD).await.unwrap();
-    let admin = open.log_in("root", PASSWORD).await.unwrap();
+    let ann = open.authenticate("ann", PASSWORD).await.unwrap();
+    let admin = open.authenticate("root", PASSWORD).await.unwrap();
     let mut watch = ann.stream(Keys::prefix("a"), 0).await.unwrap();
     let mut other = admin.stream(Keys::prefix("a"), 0).await.unwrap();
     let rejected = ann.stream(Keys::all(), 0).await;
@@ -152,9 +152,11 @@ async fn client_reauthenticates_when_its_token_is_invalidated() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let node = Node::start_with(&data, &[LOW_BCRYPT_COST]);
-    let open = connect(&node).await;
+    let open = holdfast_client::Client::connect(&node.endpoint)
+        .await
+        .unwrap();
     // Authentication is still disabled, so any name works.
-    let early = open.log_in("ann", PASSWORD).await.unwrap();
+    let early = open.authenticate("ann", PASSWORD).await.unwrap();
     early.put("a1", "1").await.unwrap();
     add_user(&node.endpoint, "", "ann", Some(("READWRITE", ["a", "b"])));
     let root = enable_auth(&node.endpoint);
@@ -166,17 +168,13 @@ async fn client_reauthenticates_when_its_token_is_invalidated() {
     let again = json!({"name": "ann", "password": "another"});
     send_ok(&node.endpoint, &root, "auth/user/changepw", again);
     let rejected = early.put("a1", "4").await;
+    let rejected = rejected.unwrap_err().to_string();
     assert!(
-        matches!(
-            &rejected,
-            Err(Error::Rejected { code: Code::InvalidArgument, message })
-                if message.ends_with("invalid user ID or password")
-        ),
-        "{rejected:?}"
+        rejected.ends_with("invalid user ID or password"),
+        "{rejected}"
     );
-    let wrong = open.log_in("ann", PASSWORD).await;
-    assert!(matches!(wrong, Err(Error::Rejected { .. })), "{wrong:?}");
-    let ann = open.log_in("ann", "another").await.unwrap();
+    assert!(open.authenticate("ann", PASSWORD).await.is_err());
+    let ann = open.authenticate("ann", "another").await.unwrap();
     assert_eq!(ann.get("a1").await.unwrap().unwrap().value, "3");
 
     // No file contains a password or token.
@@ -290,7 +288,7 @@ async fn login_flood_does_not_block_other_requests() {
     let node = Node::start_with(&data, &["--bcrypt-cost=14"]);
     enable_auth(&node.endpoint);
     let options = Options {
-        request_timeout: Duration::from_secs(60),
+        timeout: Duration::from_secs(60),
         ..Options::default()
     };
     let open = options
@@ -298,7 +296,7 @@ async fn login_flood_does_not_block_other_requests() {
         .connect(node.endpoint.clone())
         .await
         .unwrap();
-    let admin = open.log_in("root", PASSWORD).await.unwrap();
+    let admin = open.authenticate("root", PASSWORD).await.unwrap();
     // Each task retries after every response. 100 logins per connection may queue, and the rest are rejected.
     let logins: Vec<_> = (0..150)
         .map(|_| {
@@ -326,7 +324,7 @@ async fn login_flood_does_not_block_other_requests() {
     }
     // A valid login on another connection is scheduled fairly. On two cores it would otherwise wait for minutes.
     let other = options.connect(node.endpoint.clone()).await.unwrap();
-    other.log_in("root", PASSWORD).await.unwrap();
+    other.authenticate("root", PASSWORD).await.unwrap();
     let waiting = logins.iter().filter(|login| !login.is_finished()).count();
     assert_eq!(waiting, 100);
     logins.iter().for_each(|login| login.abort());

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use holdfast_client::Client;
 use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
@@ -10,6 +9,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     RangeRequest, RangeResponse, RangeStreamResponse, WatchCreateRequest, WatchProgressRequest,
     WatchRequest, WatchResponse,
 };
+use holdfast_testkit::raw::Client;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::timeout;
 use tonic::transport::Channel;

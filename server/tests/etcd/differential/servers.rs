@@ -53,7 +53,7 @@ impl Servers {
     /// Connects to etcd and Holdfast, in that order.
     pub(crate) async fn connect(&mut self) -> (Connection, Connection) {
         let connect = async |endpoint: &str| {
-            Connection::new(holdfast_client::raw::connect(endpoint).await.unwrap())
+            Connection::new(holdfast_testkit::raw::connect(endpoint).await.unwrap())
         };
         (
             connect(&self.etcd.endpoint).await,

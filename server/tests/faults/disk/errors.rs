@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_client::{Client, ListOptions, Options};
 use holdfast_testkit::Node;
 use holdfast_testkit::fault::Fault;
+use holdfast_testkit::raw::{Client, Options};
 
 use crate::disk::template::{
     ADVICE, FLAGS, Outcome, Template, connect, file_name, files_matching, outcome,
@@ -90,23 +90,17 @@ async fn a_failed_read_stops_a_running_node() {
     let client = connect(&node).await;
     let tables: Vec<&Path> = tables.iter().map(AsRef::as_ref).collect();
     let fault = Fault::new(&node, &tables, "pread64", "error=EIO");
-    let past = ListOptions {
-        revision: 30,
-        ..ListOptions::default()
-    };
+    let past = 30;
     let error = client
-        .list_with(holdfast_client::Keys::prefix("large"), past)
+        .list_at(holdfast_testkit::raw::Keys::prefix("large"), past)
         .await;
     // At revision 30 no large key exists yet, so no table is read. At revision 66 one does.
     let error = match error {
         Ok(list) => {
             assert!(list.kvs.is_empty());
-            let past = ListOptions {
-                revision: 66,
-                ..ListOptions::default()
-            };
+            let past = 66;
             client
-                .list_with(holdfast_client::Keys::prefix("large"), past)
+                .list_at(holdfast_testkit::raw::Keys::prefix("large"), past)
                 .await
                 .map(|_| ())
         }
@@ -194,7 +188,7 @@ async fn slow_disk_blocks_only_writes_and_a_timed_out_write_has_an_unknown_outco
     // Longer than the server's request timeout of 7 s.
     let fault = Fault::new(&node, &[], "fdatasync", "delay_enter=9s:when=1");
     let long_timeout = Options {
-        request_timeout: Duration::from_secs(30),
+        timeout: Duration::from_secs(30),
         ..Options::default()
     };
     let writer = long_timeout.connect(node.endpoint.clone()).await.unwrap();
@@ -207,7 +201,7 @@ async fn slow_disk_blocks_only_writes_and_a_timed_out_write_has_an_unknown_outco
     assert!(!late.is_finished(), "the write does not wait for the disk");
     let error = late.await.unwrap().unwrap_err();
     assert!(
-        matches!(&error, holdfast_client::Error::Unknown { message } if message == "etcdserver: request timed out"),
+        error.message() == "etcdserver: request timed out",
         "{error}"
     );
     drop(fault);

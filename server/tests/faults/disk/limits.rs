@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_client::Options;
 use holdfast_testkit::Node;
+use holdfast_testkit::raw::Options;
 use serde_json::Value;
 
 use crate::disk::template::{FLAGS, Template, connect, read_all};
@@ -37,7 +37,7 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
     // Each client has its own connection. If no slot is free, it waits until an idle connection is evicted.
     let mut clients = Vec::new();
     let options = Options {
-        request_timeout: Duration::from_secs(3),
+        timeout: Duration::from_secs(3),
         ..Options::default()
     };
     for _ in 0..150 {

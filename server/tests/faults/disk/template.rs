@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use holdfast_client::{Client, Keys};
 use holdfast_proto::etcd::mvccpb::KeyValue;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_testkit::Node;
+use holdfast_testkit::raw::{Client, Keys};
 use serde_json::Value;
 
 use crate::corruption::wait_for_sync_mark;
@@ -20,7 +20,7 @@ pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate",
 /// Everything a node can return: the current keys and the complete history.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Contents {
-    now: Vec<holdfast_client::KeyValue>,
+    now: Vec<KeyValue>,
     changes: Vec<(bool, KeyValue)>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) async fn read_all(client: &Client) -> anyhow::Result<Contents> {
     let mut changes = Vec::new();
     let mut watch = client.stream(Keys::all(), 1).await?;
     let latest = |changes: &[(bool, KeyValue)]| changes.last().map_or(1, |(_, kv)| kv.mod_revision);
-    while latest(&changes) < list.revision {
+    while latest(&changes) < list.header.as_ref().unwrap().revision {
         let batch = tokio::time::timeout(Duration::from_secs(20), watch.next()).await;
         for event in batch.expect("the history should arrive")?.events {
             changes.push((event.r#type() == EventType::Put, event.kv.unwrap()));
@@ -49,7 +49,7 @@ pub(crate) async fn read_all(client: &Client) -> anyhow::Result<Contents> {
 }
 
 pub(crate) fn connect(node: &Node) -> impl Future<Output = Client> + Send + use<> {
-    let connecting = holdfast_client::raw::connect(node.endpoint.clone());
+    let connecting = holdfast_testkit::raw::connect(node.endpoint.clone());
     async { connecting.await.unwrap() }
 }
 
@@ -75,11 +75,7 @@ impl Template {
                 let revision = client.put(key.clone(), value).await.unwrap();
                 acknowledged.push((key, revision));
             }
-            let revision = client
-                .delete(format!("key/{run:03}"))
-                .await
-                .unwrap()
-                .revision;
+            let revision = client.delete(format!("key/{run:03}")).await.unwrap();
             acknowledged.push((format!("key/{run:03}"), revision));
             if run == 0 {
                 // Fill the first segment, which is small.
@@ -93,7 +89,7 @@ impl Template {
                 // After this, the large values are in blocks that only historical reads need.
                 for number in 0..5 {
                     let key = format!("large/{number}");
-                    let revision = client.delete(key.clone()).await.unwrap().revision;
+                    let revision = client.delete(key.clone()).await.unwrap();
                     acknowledged.push((key, revision));
                 }
             }

@@ -211,11 +211,11 @@ impl Checkpoint {
 
 /// Opens a file and advises the kernel that it is read only once, so that it does not pollute the page cache.
 fn open(path: &Path) -> io::Result<File> {
-    use rustix::fs::{Advice, fadvise};
     let file = File::open(path)?;
-    for advice in [Advice::Sequential, Advice::NoReuse] {
+    #[cfg(target_os = "linux")]
+    for advice in [rustix::fs::Advice::Sequential, rustix::fs::Advice::NoReuse] {
         // Only a hint.
-        let _ = fadvise(&file, 0, None, advice);
+        let _ = rustix::fs::fadvise(&file, 0, None, advice);
     }
     Ok(file)
 }

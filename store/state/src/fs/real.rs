@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{FallocateFlags, OFlags, fallocate};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
 use super::blocks::is_aligned;
@@ -97,14 +97,20 @@ struct RealFile {
 }
 
 /// Opens a second handle for direct I/O, if the file system supports it.
+#[cfg(target_os = "linux")]
 fn open_direct(path: &Path) -> io::Result<Option<File>> {
     let mut options = OpenOptions::new();
-    let flag = OFlags::DIRECT.bits().cast_signed();
+    let flag = rustix::fs::OFlags::DIRECT.bits().cast_signed();
     match options.write(true).custom_flags(flag).open(path) {
         Ok(direct) => Ok(Some(direct)),
         Err(error) if is_not_direct(&error) => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn open_direct(_: &Path) -> io::Result<Option<File>> {
+    Ok(None)
 }
 
 /// Returns whether an error means that direct I/O, or this block size, is unsupported.

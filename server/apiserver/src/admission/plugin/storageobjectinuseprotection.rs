@@ -20,13 +20,14 @@ pub(crate) fn protection_finalizer(kind: &str) -> Option<&'static str> {
 
 /// Unlike upstream's plugin, this also runs on update, where upstream's controller would restore the finalizer.
 pub(in crate::admission) fn admit(
-    _: &mut Chain<'_>,
+    chain: &mut Chain<'_>,
     attrs: &Attributes<'_>,
     object: &mut Value,
 ) -> Result<(), Status> {
     if let Some(finalizer) = protection_finalizer(&attrs.resource.kind)
         && attrs.resource.custom.is_none()
-        && attrs.operation != Operation::Delete
+        && (attrs.operation == Operation::Create
+            || attrs.operation == Operation::Update && chain.admission.runs_controllers)
         && attrs.subresource.is_empty()
         && !meta::is_terminating(attrs.old)
         && !meta::finalizers(object).contains(&finalizer)

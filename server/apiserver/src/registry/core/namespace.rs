@@ -57,11 +57,6 @@ impl Strategy for NamespaceStrategy {
                 "this namespace may not be deleted",
             ));
         }
-        if meta::is_terminating(object) {
-            let message = "The system is ensuring all content is removed from this namespace.  Upon completion, this \
-                   namespace will automatically be purged by the system.";
-            return Err(Status::conflict(meta::object_ref(resource, name), message));
-        }
         Ok(())
     }
 
@@ -84,7 +79,7 @@ fn create_default_service_account(
 ) -> Result<(), Status> {
     let accounts = meta::builtin("", "v1", "serviceaccounts");
     let key = accounts.key(namespace, "default");
-    if registry.storage.get(&key)?.is_none() {
+    if registry.options.runs_controllers && registry.storage.get(&key)?.is_none() {
         let account = json!({
             "kind": "ServiceAccount",
             "apiVersion": "v1",

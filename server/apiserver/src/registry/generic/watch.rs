@@ -23,6 +23,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::get;
 use super::get::Freshness;
 use crate::discovery::ResourceSet;
+use crate::faults::{Fault, FaultInjector};
 use crate::flowcontrol::{BudgetPermit, ResponseBudget, STREAMED_RESPONSE_CHARGE};
 use crate::registry::{Registry, strategy_for};
 use crate::request::Request;
@@ -127,6 +128,7 @@ struct Watch {
     allows_bookmarks: bool,
     /// For custom resources: receives each new resource set.
     resource_set_updates: Option<watch::Receiver<Arc<ResourceSet>>>,
+    faults: Option<Arc<FaultInjector>>,
 }
 
 impl Registry {
@@ -135,6 +137,7 @@ impl Registry {
         &self,
         request: &Request,
         budget: ResponseBudget,
+        faults: Option<Arc<FaultInjector>>,
     ) -> Result<Response<Body>, Status> {
         let resource = request.resource.clone();
         let predicate = request.predicate()?;
@@ -239,7 +242,11 @@ impl Registry {
             Some(_) => response::protobuf::WATCH.clone(),
             None => HeaderValue::from_static("application/json"),
         };
+        let warning = faults
+            .as_ref()
+            .map(|faults| faults.describe("this watch may fail or lag"));
         let mut watch = Watch {
+            faults,
             initial: Some(initial),
             source,
             prefix,
@@ -272,6 +279,7 @@ impl Registry {
             Some((Ok(http_body::Frame::data(lines)), (watch, budget)))
         });
         let mut response = Response::new(Body::Other(Box::pin(StreamBody::new(frames))));
+        response::add_warnings(&mut response, warning.as_slice());
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, media_type);
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
@@ -322,8 +330,28 @@ impl Watch {
             }
             match self.initial.take() {
                 Some(initial) => self.send_initial(initial).await,
-                None => self.poll_source().await,
+                None => {
+                    self.poll_source().await;
+                    if let Some(faults) = self.faults.clone().filter(|_| !self.pending.is_empty()) {
+                        Box::pin(self.inject_faults(&faults)).await;
+                    }
+                }
             }
+        }
+    }
+
+    /// Delays the pending events, or ends the watch without them.
+    async fn inject_faults(&mut self, faults: &FaultInjector) {
+        if faults.decide(Fault::WatchExpiry, &self.resource).is_some() {
+            self.pending.clear();
+            let mut error = error::resource_version_too_old(self.cursor - 1, self.cursor);
+            error.message += &format!("; {}", faults.describe(Fault::WatchExpiry));
+            self.fail(&error);
+        } else if faults.decide(Fault::WatchCut, &self.resource).is_some() {
+            self.pending.clear();
+            self.is_done = true;
+        } else if let Some(delay) = faults.watch_delay(&self.resource) {
+            tokio::time::sleep(delay).await;
         }
     }
 

@@ -19,7 +19,9 @@ pub(crate) struct PodStrategy;
 
 impl Strategy for PodStrategy {
     fn creation_event(&self, registry: &Registry, object: &Value) -> Result<Option<Value>, Status> {
-        Ok(lacks_scheduler(registry, object)?.then(|| failed_scheduling_event(registry, object)))
+        let is_unscheduled =
+            registry.options.runs_controllers && lacks_scheduler(registry, object)?;
+        Ok(is_unscheduled.then(|| failed_scheduling_event(registry, object)))
     }
 
     fn prepare_for_update(

@@ -1,48 +1,34 @@
 //! An in-memory cache of the keys under a prefix, kept up to date by a single shared watch.
 
+mod index;
+
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Deref;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::Stream;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
+pub use self::index::Index;
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
+use crate::json::Entry;
 use crate::keys::Keys;
 use crate::kv::{KeyValue, ListOptions, range_request, revision};
 use crate::name_queue::NameQueue;
 use crate::task::Task;
-use crate::watch::{Event, EventType, ResyncReason, Update, Watch};
+use crate::types::Revision;
+use crate::watch::{Event, ResyncReason, Update, Watch};
 
 /// How often to request watch progress while a caller waits for a revision.
 const PROGRESS_REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// The delay before retrying a rejected watch.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-
-/// An object in a [`Cache`]. Dereferences to its value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry<T> {
-    /// The value, deserialized from JSON.
-    pub value: T,
-    /// The revision that created the key.
-    pub create_revision: i64,
-    /// The revision of this version.
-    pub mod_revision: i64,
-    /// The ID of the attached lease, or 0.
-    pub lease: i64,
-}
-
-impl<T> Deref for Entry<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.value
-    }
-}
 
 /// Objects by name. A value that cannot be deserialized is stored as its error.
 type Entries<T> = BTreeMap<String, Result<Arc<Entry<T>>, Error>>;
@@ -52,7 +38,7 @@ type Entries<T> = BTreeMap<String, Result<Arc<Entry<T>>, Error>>;
 /// While a view is held, the next change has to copy the map of names and pointers, so do not hold one for long.
 #[derive(Debug)]
 pub struct View<T> {
-    revision: i64,
+    revision: Revision,
     entries: Entries<T>,
 }
 
@@ -67,14 +53,14 @@ impl<T> Clone for View<T> {
 
 impl<T> View<T> {
     /// The store revision of this snapshot.
-    pub fn revision(&self) -> i64 {
+    pub fn revision(&self) -> Revision {
         self.revision
     }
 
     /// Returns the object with this name, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::InvalidValue`] if the key exists but its value cannot be deserialized.
+    /// [`ErrorKind::InvalidValue`] if the key exists but its value cannot be deserialized.
     pub fn get(&self, name: &str) -> Result<Option<Arc<Entry<T>>>, Error> {
         self.entries.get(name).cloned().transpose()
     }
@@ -111,7 +97,7 @@ impl<T> View<T> {
 /// let pods = client.cache::<Pod>("pods/").await?;
 /// let mut changes = pods.changes();
 /// loop {
-///     let name = changes.next().await;
+///     let name = changes.recv().await;
 ///     match pods.get(&name) {
 ///         Ok(Some(pod)) => println!("{name} runs {}", pod.image),
 ///         Ok(None) => println!("{name} is gone"),
@@ -129,11 +115,22 @@ pub struct Cache<T> {
 
 struct Shared<T> {
     view: RwLock<Arc<View<T>>>,
-    /// The revision reached, and the error that is blocking the watch, if any.
-    state: watch::Sender<(i64, Option<Error>)>,
+    /// The revision reached, once the keys are listed, and the error that is blocking the watch, if any.
+    state: watch::Sender<(Option<Revision>, Option<Error>)>,
     /// Notified when a caller is waiting for progress.
     progress_wanted: Notify,
-    subscribers: Mutex<Vec<Weak<NameQueue>>>,
+    subscribers: Mutex<Subscribers<T>>,
+}
+
+struct Subscribers<T> {
+    indexers: Vec<Weak<dyn Indexer<T>>>,
+    queues: Vec<Weak<NameQueue>>,
+}
+
+/// An [`Index`], without the type of its keys.
+trait Indexer<T>: Send + Sync {
+    /// Indexes these names again.
+    fn update(&self, view: &View<T>, names: &[String]);
 }
 
 impl<T> Clone for Cache<T> {
@@ -163,39 +160,59 @@ impl Client {
     /// Waits indefinitely while the cluster is unavailable.
     ///
     /// # Errors
-    /// [`Error::Rejected`] if the user is not permitted to read these keys.
+    /// [`ErrorKind::PermissionDenied`] if the user may not read these keys.
     pub async fn cache<T>(&self, prefix: impl Into<String>) -> Result<Cache<T>, Error>
     where
         T: DeserializeOwned + Send + Sync + 'static,
     {
-        let prefix = prefix.into();
+        let cache = Cache::start(self, prefix.into());
+        cache.synced().await?;
+        Ok(cache)
+    }
+}
+
+impl<T: DeserializeOwned + Send + Sync + 'static> Cache<T> {
+    /// Returns a cache that is empty until it is [`synced`](Cache::synced).
+    pub(crate) fn start(client: &Client, prefix: String) -> Cache<T> {
         let keys = Keys::prefix(prefix.as_str());
         let shared = Arc::new(Shared {
             view: RwLock::new(Arc::new(View {
-                revision: 0,
+                revision: Revision::FIRST,
                 entries: BTreeMap::new(),
             })),
-            state: watch::Sender::new((0, None)),
+            state: watch::Sender::new((None, None)),
             progress_wanted: Notify::new(),
-            subscribers: Mutex::default(),
+            subscribers: Mutex::new(Subscribers {
+                indexers: Vec::new(),
+                queues: Vec::new(),
+            }),
         });
-        let mut watch = self.list_and_watch(keys.clone());
-        shared.apply(&prefix, watch.next().await?);
+        let watch = client.list_and_watch(keys.clone());
         let watch_task = Task::spawn(run_watch(shared.clone(), prefix, watch));
-        Ok(Cache {
+        Cache {
             shared,
-            client: self.clone(),
+            client: client.clone(),
             keys,
             _watch_task: Arc::new(watch_task),
-        })
+        }
     }
 }
 
 impl<T> Cache<T> {
+    /// Waits for the initial list.
+    pub(crate) async fn synced(&self) -> Result<(), Error> {
+        let mut state = self.shared.state.subscribe();
+        let state = state.wait_for(|(reached, error)| reached.is_some() || error.is_some());
+        match &*state.await.expect("the cache owns the sender") {
+            (None, Some(error)) => Err(error.clone()),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the object with this name, or `None` if the key does not exist.
     ///
     /// # Errors
-    /// [`Error::InvalidValue`] if the key exists but its value cannot be deserialized.
+    /// [`ErrorKind::InvalidValue`] if the key exists but its value cannot be deserialized.
     pub fn get(&self, name: &str) -> Result<Option<Arc<Entry<T>>>, Error> {
         let view = self.shared.view.read();
         view.unwrap_or_else(PoisonError::into_inner).get(name)
@@ -213,8 +230,7 @@ impl<T> Cache<T> {
     /// # }
     /// ```
     pub fn view(&self) -> Arc<View<T>> {
-        let view = self.shared.view.read();
-        view.unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.view()
     }
 
     /// Returns a snapshot that includes every write acknowledged before this call.
@@ -231,10 +247,7 @@ impl<T> Cache<T> {
     /// # Errors
     /// See [`at`](Cache::at).
     pub async fn fresh(&self) -> Result<Arc<View<T>>, Error> {
-        let now = ListOptions {
-            count_only: true,
-            ..ListOptions::default()
-        };
+        let now = ListOptions::new().count_only();
         let (first, _) = self.keys.clone().into_wire();
         let now = self.client.range(range_request(first.into(), now)).await?;
         self.at(revision(&now.header)).await
@@ -252,14 +265,14 @@ impl<T> Cache<T> {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NotApplied`] if the cache does not reach the revision in time, [`Error::Rejected`] if the user is no
-    /// longer permitted to read the keys.
-    pub async fn at(&self, revision: i64) -> Result<Arc<View<T>>, Error> {
+    /// [`ErrorKind::Timeout`] if the cache does not reach the revision in time, [`ErrorKind::PermissionDenied`] if the
+    /// user may no longer read the keys.
+    pub async fn at(&self, revision: Revision) -> Result<Arc<View<T>>, Error> {
         let mut state = self.shared.state.subscribe();
         let catch_up = async {
             loop {
                 match &*state.borrow_and_update() {
-                    (reached, _) if *reached >= revision => return Ok(self.view()),
+                    (reached, _) if *reached >= Some(revision) => return Ok(self.view()),
                     (_, Some(error)) => return Err(error.clone()),
                     _ => {}
                 }
@@ -272,9 +285,10 @@ impl<T> Cache<T> {
         };
         match timeout(self.client.request_timeout, catch_up).await {
             Ok(view) => view,
-            Err(_) => Err(Error::NotApplied {
-                message: format!("timed out waiting for the cache to reach revision {revision}"),
-            }),
+            Err(_) => Err(Error::new(
+                ErrorKind::Timeout,
+                format!("timed out waiting for the cache to reach revision {revision}"),
+            )),
         }
     }
 
@@ -282,18 +296,28 @@ impl<T> Cache<T> {
     pub fn changes(&self) -> Changes {
         let names = Arc::new(NameQueue::default());
         let mut subscribers = self.shared.subscribers();
-        subscribers.retain(|subscriber| subscriber.strong_count() > 0);
+        subscribers.queues.retain(|queue| queue.strong_count() > 0);
         // Notifications need the subscribers lock, so no change is missed in between.
         names.extend(self.view().entries.keys());
-        subscribers.push(Arc::downgrade(&names));
+        subscribers.queues.push(Arc::downgrade(&names));
         Changes {
             names,
             _watch_task: self._watch_task.clone(),
         }
     }
+
+    fn add_indexer(&self, indexer: Arc<dyn Indexer<T>>) {
+        let mut subscribers = self.shared.subscribers();
+        subscribers
+            .indexers
+            .retain(|indexer| indexer.strong_count() > 0);
+        let view = self.view();
+        indexer.update(&view, &view.entries.keys().cloned().collect::<Vec<_>>());
+        subscribers.indexers.push(Arc::downgrade(&indexer));
+    }
 }
 
-/// A subscription to the names of changed objects. See [`Cache::changes`].
+/// The names of changed objects, as a `Stream` that never ends. See [`Cache::changes`].
 ///
 /// Pending names are deduplicated. A slow subscriber therefore uses little memory and skips intermediate versions, but
 /// never misses the latest one.
@@ -305,8 +329,16 @@ pub struct Changes {
 
 impl Changes {
     /// Waits for the next changed name, to be looked up in the cache. This method is cancel safe.
-    pub async fn next(&mut self) -> String {
+    pub async fn recv(&mut self) -> String {
         self.names.next().await
+    }
+}
+
+impl Stream for Changes {
+    type Item = String;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<String>> {
+        self.names.poll_next(context).map(Some)
     }
 }
 
@@ -314,10 +346,10 @@ impl Changes {
 async fn run_watch<T: DeserializeOwned>(shared: Arc<Shared<T>>, prefix: String, mut watch: Watch) {
     loop {
         tokio::select! {
-            update = watch.next() => match update {
+            update = watch.recv() => match update {
                 Ok(update) => shared.apply(&prefix, update),
                 Err(error) => {
-                    tracing::warn!("the cache of {prefix} is stale: {error}");
+                    tracing::warn!("the cache of {prefix} is stale: {error:#}");
                     shared.state.send_modify(|(_, blocking_error)| *blocking_error = Some(error));
                     sleep(RETRY_DELAY).await;
                     // From now on, callers wait for the result of the next attempt.
@@ -337,8 +369,11 @@ impl<T: DeserializeOwned> Shared<T> {
                 revision
             }
             Update::Changes(events) => {
-                let reached = events.last().map_or(0, |event| event.kv.mod_revision);
-                let changes: Vec<_> = events.iter().map(|event| read(prefix, event)).collect();
+                let Some(reached) = events.last().map(Event::revision) else {
+                    return;
+                };
+                let change = |event: &Event| (name(prefix, event.key()), event.kv().map(entry));
+                let changes: Vec<_> = events.iter().map(change).collect();
                 let names: Vec<_> = changes.iter().map(|(name, _)| name.clone()).collect();
                 self.change(|view| {
                     for (name, entry) in changes {
@@ -360,7 +395,7 @@ impl<T: DeserializeOwned> Shared<T> {
                 if reason != ResyncReason::Initial {
                     tracing::info!("resynced the cache of {prefix}: {reason:?}");
                 }
-                let entries = kvs.iter().map(|kv| (name(prefix, kv), entry(kv)));
+                let entries = kvs.iter().map(|kv| (name(prefix, &kv.key), entry(kv)));
                 let entries: Entries<T> = entries.collect();
                 let mut names = Vec::new();
                 self.change(|view| {
@@ -382,32 +417,41 @@ impl<T: DeserializeOwned> Shared<T> {
                 revision
             }
         };
-        self.state.send_replace((reached, None));
+        self.state.send_replace((Some(reached), None));
     }
 }
 
 impl<T> Shared<T> {
+    fn view(&self) -> Arc<View<T>> {
+        let view = self.view.read();
+        view.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     fn change(&self, change: impl FnOnce(&mut View<T>)) {
         let mut view = self.view.write().unwrap_or_else(PoisonError::into_inner);
         change(Arc::make_mut(&mut view));
     }
 
-    fn subscribers(&self) -> std::sync::MutexGuard<'_, Vec<Weak<NameQueue>>> {
+    fn subscribers(&self) -> std::sync::MutexGuard<'_, Subscribers<T>> {
         let subscribers = self.subscribers.lock();
         subscribers.unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notifies all live subscribers.
+    /// Updates the indexes, and then notifies the subscribers.
     fn notify(&self, changed: &[String]) {
-        for names in self.subscribers().iter().filter_map(Weak::upgrade) {
+        let subscribers = self.subscribers();
+        for indexer in subscribers.indexers.iter().filter_map(Weak::upgrade) {
+            indexer.update(&self.view(), changed);
+        }
+        for names in subscribers.queues.iter().filter_map(Weak::upgrade) {
             names.extend(changed);
         }
     }
 }
 
 /// Returns the key without the prefix.
-fn name(prefix: &str, kv: &KeyValue) -> String {
-    let name = kv.key.strip_prefix(prefix.as_bytes()).unwrap_or(&kv.key);
+fn name(prefix: &str, key: &[u8]) -> String {
+    let name = key.strip_prefix(prefix.as_bytes()).unwrap_or(key);
     match std::str::from_utf8(name) {
         Ok(name) => name.to_owned(),
         Err(_) => name.escape_ascii().to_string(),
@@ -415,20 +459,5 @@ fn name(prefix: &str, kv: &KeyValue) -> String {
 }
 
 fn entry<T: DeserializeOwned>(kv: &KeyValue) -> Result<Arc<Entry<T>>, Error> {
-    Ok(Arc::new(Entry {
-        value: kv.json()?,
-        create_revision: kv.create_revision,
-        mod_revision: kv.mod_revision,
-        lease: kv.lease,
-    }))
-}
-
-type Change<T> = (String, Option<Result<Arc<Entry<T>>, Error>>);
-
-fn read<T: DeserializeOwned>(prefix: &str, event: &Event) -> Change<T> {
-    let entry = match event.event_type {
-        EventType::Put => Some(entry(&event.kv)),
-        EventType::Delete => None,
-    };
-    (name(prefix, &event.kv), entry)
+    Entry::decode(kv).map(Arc::new)
 }
