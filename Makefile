@@ -8,7 +8,7 @@
 #   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in jepsen/kubernetes/go.mod
 #   make cluster        a Kubernetes cluster on three members: real nodes as root, otherwise fake ones (KUBELET=real|kwok)
 #   make conformance    the conformance suite of Kubernetes on such a cluster; with faults: FAULTS=1
-#   make dist           an optimised, self-contained binary for servers; with profile-guided optimisation: PGO=1
+#   make dist           an optimised binary, a .deb and an OCI image; with profile-guided optimisation: PGO=1
 #   make bench          benchmarks: make bench WHAT="compare --members 3"; the list: make bench WHAT=--help
 #   make audit          security advisories and licences of dependencies; also: setup, test-build, doc, package, clean
 
@@ -102,6 +102,10 @@ kubernetes-data:
 dist:
 	@$(INSTALL) build
 	@.ci/dist.sh $(if $(filter 1,$(PGO)),--pgo)
+
+# Drafts a GitHub release for an existing tag.
+release: dist
+	gh release create "$(TAG)" --draft --verify-tag --notes-file docs/CHANGELOG.md target/packages/*
 
 bench: WHAT = compare
 bench: dist

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds target/dist/holdfast: a self-contained binary with RocksDB and libstdc++ linked statically.
+# Builds target/dist/holdfast: a self-contained binary with RocksDB and libstdc++ linked statically. Then
+# packages it in target/packages.
 #
 # usage: .ci/dist.sh [--pgo]
 set -euo pipefail
@@ -31,4 +32,6 @@ fi
 
 glibc=$(objdump -T "$binary" | grep -o 'GLIBC_[0-9][0-9.]*' | sort -V | tail -1)
 echo "$binary ($(du -h --apparent-size "$binary" | cut -f1)) runs on Linux ($(uname -m)) with glibc ${glibc#GLIBC_} or newer."
-echo "It needs $(readelf -d "$binary" | sed -n 's/.*NEEDED.*\[\(.*\)\]/\1/p' | xargs). To deploy it, see docs/operations.md."
+echo "It needs $(readelf -d "$binary" | sed -n 's/.*NEEDED.*\[\(.*\)\]/\1/p' | xargs)."
+.ci/package.sh "$binary" target/packages
+echo "To deploy them, see docs/operations.md."

@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness delays seeds browser clients kueue envtest library package control-plane cluster etcd-e2e upgrade doc mutants dist)
+parts=(faults controls robustness delays seeds browser clients kueue envtest library package control-plane cluster etcd-e2e upgrade doc mutants dist deploy)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 
@@ -114,6 +114,13 @@ part_dist() {
   make --no-print-directory dist
   if ldd target/dist/holdfast | grep -E 'rocksdb|stdc\+\+'; then return 1; fi
   HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test etcd --test api --test processes -- etcdctl:: kubectl:: kill_loop::
+}
+
+# Installs the .deb, runs the image under containerd, and has Prometheus monitor a cluster of both.
+part_deploy() {
+  .ci/tools.sh deploy kubectl
+  make --no-print-directory dist
+  $sudo env PATH="$PATH" HOLDFAST_CACHE="$HOLDFAST_CACHE" jepsen/deploy/test.sh target/packages
 }
 
 [ $# != 0 ] || set -- "${parts[@]}"

@@ -6,7 +6,7 @@
 #   test etcd kubectl             for `make test`
 #   browser clients robustness    for parts of `make test-long`
 #   nodes conformance             for `make cluster` and `make conformance`
-#   envtest kubernetes kueue kwok go cargo-deny
+#   deploy envtest kubernetes kueue kwok go cargo-deny
 #
 # Debian's packages are installed with apt. Everything else goes to $HOLDFAST_CACHE (default: ~/.cache/holdfast).
 set -euo pipefail
@@ -98,7 +98,7 @@ fetch_rocksdb() {
     patchelf --set-soname "$directory/librocksdb.so" "$library" && mv "$library" "$directory/librocksdb.so"
 }
 
-install_test() { packages strace mkfs.ext4:e2fsprogs ip:iproute2 nft:nftables prlimit:util-linux pgrep:procps openssl; }
+install_test() { packages strace mkfs.ext4:e2fsprogs ip:iproute2 nft:nftables prlimit:util-linux pgrep:procps openssl script:bsdutils; }
 
 install_browser() { packages chromium; }
 
@@ -214,6 +214,13 @@ install_clients() {
   }
   cached clients "$(digest $tests/operators/{client_go,requirements.txt} $tests/kube_apiserver)" build
   protoc -o /dev/null google/protobuf/struct.proto 2>/dev/null || packages protobuf-compiler libprotobuf-dev
+}
+
+# What installs, runs and monitors the packages. Prometheus is only unpacked, because its package would start a service.
+install_deploy() {
+  packages systemd-analyze:systemd containerd crun curl python3 ip:iproute2 pkill:procps setpriv:util-linux
+  unpack() { (cd "$out" && apt-get download -qq prometheus && dpkg -x ./*.deb .deb && mv .deb/usr/bin/prometheus . && rm -r ./*.deb .deb); }
+  cached prometheus debian unpack
 }
 
 # Test suites that use envtest: those of controller-runtime, of JobSet and of a new kubebuilder project.

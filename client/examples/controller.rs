@@ -42,6 +42,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     fs::create_dir_all("pages").await?;
     let client = Client::from_env().await?; // Reads ETCDCTL_ENDPOINTS and so on.
     let controller = Controller::new(&client, "pages");
-    controller.run(reconcile, tokio::signal::ctrl_c()).await?;
+    controller.run(reconcile, tokio::signal::ctrl_c()).await??;
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use futures_util::future::BoxFuture;
 use holdfast_apiserver::storage::codec::Encoded;
-use holdfast_apiserver::storage::keys::end_of_prefix;
+use holdfast_apiserver::storage::keys::{OBJECT_PREFIX, end_of_prefix};
 use holdfast_apiserver::storage::{
     Compare, Event, KeyRange, KeyValue, KeyVersion, Op, RangeRequest, RangeResponse, Snapshot,
     Storage, StorageError, Txn, WatchClosed, WatchRequest, WatchResponse, Watcher,
@@ -24,13 +24,25 @@ use holdfast_store::internal::watch;
 use holdfast_store::internal::watch::{Create, LocalWatcher, WatchUpdate};
 use prost::Message as _;
 
+use crate::config::Config;
+
 /// The storage of the Kubernetes API.
 pub(crate) struct NodeStorage {
-    pub(crate) node: Node,
+    node: Node,
     /// The timeout of one proposal or read barrier.
-    pub(crate) request_timeout: Duration,
+    request_timeout: Duration,
     /// The maximum encoded size of a transaction.
-    pub(crate) max_request_bytes: usize,
+    max_request_bytes: usize,
+}
+
+impl NodeStorage {
+    pub(crate) fn new(node: Node, config: &Config) -> Self {
+        Self {
+            node,
+            request_timeout: config.store.request_timeout,
+            max_request_bytes: config.store.max_request_bytes,
+        }
+    }
 }
 
 impl Storage for NodeStorage {
@@ -96,7 +108,10 @@ impl Storage for NodeStorage {
     ) -> BoxFuture<'_, Result<Option<i64>, StorageError>> {
         Box::pin(async move {
             let marker = registry_guard::KEY.as_bytes();
-            if self.node.reader().view().index.revisions(marker).is_none() {
+            let is_object = |op: &Op| matches!(op, Op::Put { key, .. } if key.starts_with(OBJECT_PREFIX.as_bytes()));
+            if self.node.reader().view().index.revisions(marker).is_none()
+                && txn.ops.iter().any(is_object)
+            {
                 txn.ops.push(Op::Put {
                     key: Bytes::from_static(marker),
                     value: Encoded::from_storage(Bytes::from_static(b"{}")),

@@ -47,7 +47,8 @@ impl Failure {
         &self.name
     }
 
-    /// What the reconcile function returned; use `downcast_ref` to get your type. For a stored value that cannot be
+    /// What the reconcile function returned; use `downcast_ref` to get your type, unless it was wrapped in an
+    /// `anyhow::Error`, which hides it. For a stored value that cannot be
     /// deserialized it is an [`Error`](crate::Error), and for a panic it has the panic's message.
     pub fn error(&self) -> &(dyn StdError + Send + Sync + 'static) {
         &*self.error

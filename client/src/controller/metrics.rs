@@ -69,22 +69,54 @@ impl Metrics {
         self.values().time
     }
 
-    /// Encodes the metrics of one or more controllers in Prometheus' text format, for a `/metrics` endpoint.
+    /// Encodes the metrics of one or more controllers in Prometheus' text format, for a `/metrics` endpoint. The names
+    /// start with `controller_`, as in `controller_reconciles_total`, and the label `controller` tells them apart.
     pub fn encode(controllers: &[Metrics]) -> String {
         type Read = fn(&Values) -> f64;
-        let families: [(&str, &str, Read); 7] = [
-            ("is_leader", "gauge", |v| f64::from(u8::from(v.is_leader))),
-            ("queue_depth", "gauge", |v| v.queued as f64),
-            ("active_reconciles", "gauge", |v| v.active as f64),
-            ("reconciles_total", "counter", |v| v.reconciles as f64),
-            ("reconcile_errors_total", "counter", |v| v.errors as f64),
-            ("reconcile_panics_total", "counter", |v| v.panics as f64),
-            ("reconcile_seconds_total", "counter", |v| {
-                v.time.as_secs_f64()
+        let families: [(&str, &str, &str, Read); 7] = [
+            (
+                "is_leader",
+                "gauge",
+                "Whether this process is the leader.",
+                |v| f64::from(u8::from(v.is_leader)),
+            ),
+            (
+                "queue_depth",
+                "gauge",
+                "Names that wait for a reconcile.",
+                |v| v.queued as f64,
+            ),
+            (
+                "active_reconciles",
+                "gauge",
+                "Reconciles in progress.",
+                |v| v.active as f64,
+            ),
+            ("reconciles_total", "counter", "Finished reconciles.", |v| {
+                v.reconciles as f64
             }),
+            (
+                "reconcile_errors_total",
+                "counter",
+                "Failed reconciles.",
+                |v| v.errors as f64,
+            ),
+            (
+                "reconcile_panics_total",
+                "counter",
+                "Reconciles that panicked.",
+                |v| v.panics as f64,
+            ),
+            (
+                "reconcile_seconds_total",
+                "counter",
+                "Time spent in reconciles.",
+                |v| v.time.as_secs_f64(),
+            ),
         ];
         let mut text = String::new();
-        for (name, kind, read) in families {
+        for (name, kind, help, read) in families {
+            let _ = writeln!(text, "# HELP controller_{name} {help}");
             let _ = writeln!(text, "# TYPE controller_{name} {kind}");
             for metrics in controllers {
                 let label = metrics.controller.replace('\\', r"\\");

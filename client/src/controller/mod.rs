@@ -80,10 +80,11 @@ type BoxError = Box<dyn StdError + Send + Sync>;
 ///     Ok(Action::await_change())
 /// }
 ///
-/// # async fn example() -> Result<(), Error> {
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 /// let client = Client::connect("127.0.0.1:2379").await?;
 /// let controller = Controller::new(&client, "workers");
-/// controller.run(reconcile, tokio::signal::ctrl_c()).await
+/// controller.run(reconcile, tokio::signal::ctrl_c()).await??;
+/// # Ok(())
 /// # }
 /// ```
 #[must_use = "a controller does nothing until it is run"]
@@ -202,7 +203,7 @@ where
     }
 
     /// Watches secondary objects. When one changes, `mapper` is called with its name and its old and new value, in
-    /// turn, and returns the names to reconcile.
+    /// turn, and returns the names to reconcile. A value that cannot be deserialized counts as missing.
     ///
     /// ```no_run
     /// # use holdfast_client::{Client, Controller, Error};
@@ -255,7 +256,8 @@ where
         self
     }
 
-    /// Runs until `shutdown` completes, then finishes the reconciles in progress, resigns leadership and returns.
+    /// Runs until `shutdown` completes, then finishes the reconciles in progress, resigns leadership and returns
+    /// the output of `shutdown`.
     ///
     /// If leadership is lost, running `reconcile` futures are dropped and the controller campaigns again.
     ///
@@ -264,11 +266,11 @@ where
     ///
     /// # Errors
     /// [`ErrorKind::PermissionDenied`] if the user may not access these keys. Transient errors are retried.
-    pub async fn run<F, E>(
+    pub async fn run<F, E, T>(
         self,
         reconcile: impl Fn(Item<D, A>) -> F,
-        shutdown: impl Future,
-    ) -> Result<(), Error>
+        shutdown: impl Future<Output = T>,
+    ) -> Result<T, Error>
     where
         F: Future<Output = Result<Action, E>>,
         E: Into<BoxError>,
@@ -290,11 +292,11 @@ where
 }
 
 impl<D, A> Runner<D, A> {
-    async fn run<F, E>(
+    async fn run<F, E, T>(
         &self,
         reconcile: &impl Fn(Item<D, A>) -> F,
-        shutdown: impl Future,
-    ) -> Result<(), Error>
+        shutdown: impl Future<Output = T>,
+    ) -> Result<T, Error>
     where
         F: Future<Output = Result<Action, E>>,
         E: Into<BoxError>,
@@ -306,11 +308,14 @@ impl<D, A> Runner<D, A> {
                 Err(error) if error.is_transient() || error.kind() == ErrorKind::LeaseLost => {
                     tracing::warn!("controller {} is not running: {error:#}", self.name);
                 }
-                result => return result,
+                result => result?,
             }
             tokio::select! {
-                () = shutdown.as_mut() => return Ok(()),
+                () = shutdown.as_mut() => {}
                 () = sleep(RETRY_DELAY) => {}
+            }
+            if let Some(output) = shutdown.as_mut().take_output() {
+                return Ok(output);
             }
         }
     }

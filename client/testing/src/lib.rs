@@ -167,7 +167,8 @@ impl Server {
         )
     }
 
-    /// Drops all client connections to simulate a network failure. Clients can reconnect immediately.
+    /// Drops all client connections to simulate a network failure. Clients can reconnect immediately, but
+    /// their next request may still fail on the old connection.
     pub fn disconnect(&self) {
         self.running().disconnect_clients();
     }

@@ -71,7 +71,7 @@ fn start(client: &Client) -> Process {
     let work = runs.clone();
     let ended = tokio::spawn(async move {
         let reconcile = |item| copy(item, work.clone());
-        controller.run(reconcile, stopped).await
+        controller.run(reconcile, stopped).await.map(drop)
     });
     Process { runs, stop, ended }
 }
@@ -154,7 +154,7 @@ async fn controller_stops_if_leadership_is_lost_during_shutdown() {
             started.notify_one();
             pending::<Result<Action, Error>>()
         };
-        controller.run(reconcile, stopped).await
+        controller.run(reconcile, stopped).await.map(drop)
     });
     has_started.notified().await;
     stop.send(()).unwrap();
@@ -209,10 +209,8 @@ async fn unreadable_actual_state_is_reported_as_applied() {
             Err(error)
         }
     };
-    let mut outcome = None;
-    let stop = async { outcome = delivered.recv().await };
     let controller = Controller::new(&client, "numbers");
-    controller.run(reconcile, stop).await.unwrap();
+    let outcome = controller.run(reconcile, delivered.recv()).await.unwrap();
     assert_eq!(outcome, Some(Outcome::Applied));
 }
 

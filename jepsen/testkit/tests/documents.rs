@@ -105,3 +105,15 @@ fn dependencies_come_from_the_registry_and_have_no_known_advisory() {
         }
     }
 }
+
+#[test]
+fn the_runbook_has_a_section_for_every_alert() {
+    let runbook = include_str!("../../../docs/operations.md");
+    let rules = include_str!("../../../server/deploy/alerts.yaml");
+    for alert in rules
+        .lines()
+        .filter_map(|line| line.strip_prefix("  - alert: "))
+    {
+        assert!(runbook.contains(&format!("\n### {alert}\n")), "{alert}");
+    }
+}

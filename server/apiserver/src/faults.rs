@@ -113,7 +113,11 @@ impl Faults {
     /// Returns a message that describes the valid values.
     pub fn parse(list: &str) -> Result<Faults, String> {
         let mut faults = Faults::none();
-        for item in list.split(',').map(str::trim) {
+        for item in list
+            .split(',')
+            .map(str::trim)
+            .filter(|item| *item != "none")
+        {
             let (name, rate) = match item.split_once('=') {
                 Some((name, rate)) => (name, rate.parse().unwrap_or(f64::NAN)),
                 None => (item, DEFAULT_RATE),
@@ -187,6 +191,15 @@ impl FaultInjector {
         let counts = self.counts.lock();
         let matching = counts.iter().filter(|((counted, _), _)| *counted == fault);
         matching.map(|(_, counts)| counts.injected).sum()
+    }
+
+    /// Returns how many faults have been injected in total.
+    pub fn total(&self) -> u64 {
+        self.counts
+            .lock()
+            .values()
+            .map(|counts| counts.injected)
+            .sum()
     }
 
     /// Returns whether a request is subject to faults.

@@ -7,7 +7,7 @@
 //!
 //! Each module imports only those before it in this list:
 //!
-//! - `error`, `meta`, [`faults`], [`options`], `metrics`, [`pki`], `flowcontrol`, `webhook`, `proxy`: shared building blocks;
+//! - `error`, `meta`, [`faults`], [`options`], `metrics`, `flowcontrol`, `webhook`, `proxy`: shared building blocks;
 //! - [`storage`]: the storage interface, the codec, the cacher and the reflector;
 //! - `authentication`, `authorization`;
 //! - `request`, `response`: parsed requests, content negotiation and response writers;
@@ -30,7 +30,6 @@ mod flowcontrol;
 mod meta;
 mod metrics;
 pub mod options;
-pub mod pki;
 mod proxy;
 mod registry;
 mod request;

@@ -202,8 +202,6 @@ pub struct Options {
     pub slow_request_threshold: Duration,
     /// The range of cluster IPs.
     pub service_cidr: ServiceCidr,
-    /// The CAs of client certificates, as PEM. They are published for extension API servers.
-    pub client_ca: String,
     /// The CAs of the front proxy's certificate, as PEM.
     pub request_header_ca: String,
     /// Whether the controllers that stand in for kube-controller-manager run.
@@ -270,6 +268,13 @@ pub(crate) fn load_file<T, E: Display>(
 pub trait Host: Send + Sync {
     /// Returns the client URLs of all cluster members. Their addresses become the endpoints of `default/kubernetes`.
     fn member_urls(&self) -> Vec<String>;
+
+    /// Returns the current CAs of client certificates as PEM, the member's own first. They are published for extension
+    /// API servers.
+    fn client_ca(&self) -> String;
+
+    /// Sets or clears a problem that the member's status reports.
+    fn set_warning(&self, warning: Option<&'static str>);
 
     /// Returns the content type and the body of the response to `/metrics`.
     fn render_metrics(&self) -> (&'static str, String);

@@ -171,6 +171,17 @@ impl ApiServer {
         self.handler.bootstrap_state.0.subscribe()
     }
 
+    /// Makes a new key sign service account tokens; older ones still verify them. With `retires_old_keys`, removes the
+    /// older keys instead.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a quorum, or if the key comes from a file.
+    pub async fn rotate_signing_key(&self, retires_old_keys: bool) -> Result<(), String> {
+        let rotated = controllers::signing_key::rotate(&self.handler.registry, retires_old_keys);
+        rotated.await.map_err(|error| error.message)
+    }
+
     /// Flushes the audit log. Call it on shutdown.
     pub fn flush_audit_log(&self) {
         if let Some(audit) = &self.handler.audit {

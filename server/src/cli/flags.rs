@@ -24,6 +24,7 @@ pub(super) fn node_args() -> impl Iterator<Item = Arg> {
             .default_value(has_default.then_some(flag.default))
             .help(flag.help)
             .help_heading(heading(flag))
+            .hide_short_help(true)
             .hide(flag.group == Group::Legacy);
         match flag.value_type {
             ValueType::Bool => boolean(arg),

@@ -3,8 +3,9 @@
 use std::io::Write as _;
 use std::process::ExitCode;
 
-use holdfast_apiserver::pki::KUBECONFIG;
 use rustix::fs::{FileType, Mode, fchmod, fstat};
+
+use crate::pki::kubeconfig::KUBECONFIG;
 
 /// Prints the kubeconfig from a data directory.
 pub(super) fn run(data_dir: &std::path::Path) -> ExitCode {

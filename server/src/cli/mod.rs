@@ -1,5 +1,6 @@
 //! The command line of the `holdfast` binary: a node with etcd's flags, or a subcommand.
 
+mod cluster;
 mod connect;
 mod dev;
 mod dump;
@@ -21,25 +22,22 @@ use clap::error::ErrorKind;
 use clap::{FromArgMatches as _, Subcommand};
 use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
 
+use crate::config::layout::Layout;
 use crate::config::{Config, Environment, syntax};
 use crate::{envtest, serve};
 
 /// The exit code for an invalid command line, as in etcd.
 const USAGE_EXIT_CODE: u8 = 2;
 
-const ABOUT: &str = "\
-Holdfast is a Raft-replicated key-value store that serves etcd's v3 API and the Kubernetes API.
+const ABOUT: &str =
+    "Holdfast is a Raft-replicated store that serves etcd's v3 API and the Kubernetes API.";
 
-Run a single node, with its data in ./default.etcd and the Kubernetes API on port 6443:
-  holdfast
-  kubectl --kubeconfig default.etcd/admin.kubeconfig get namespaces
+const EXAMPLES: &str = "\
+Without a command, it runs a node: the member that init or join created, or else one in ./default.etcd.
+  holdfast dev     three nodes on this machine
+  holdfast init    the first member of a secure cluster";
 
-Run a production node:
-  holdfast --name=one --data-dir=/var/lib/holdfast \\
-    --listen-client-urls=http://10.0.0.1:2379 --advertise-client-urls=http://10.0.0.1:2379
-
-Run a local three-node cluster:
-  holdfast dev";
+const AFTER_SHORT_HELP: &str = "For all flags of the node, which include etcd's: holdfast --help";
 
 const AFTER_HELP: &str = "\
 Write a flag as -flag=value, --flag=value or --flag value. The prefix --experimental- is accepted. \
@@ -49,6 +47,8 @@ Each flag can also be set by an environment variable, such as ETCD_DATA_DIR for 
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    #[command(flatten)]
+    Cluster(cluster::ClusterCommand),
     Dev(dev::DevArgs),
     Envtest(envtest::EnvtestArgs),
     Status(status::StatusArgs),
@@ -59,9 +59,9 @@ enum Command {
     ///   export KUBECONFIG=$PWD/holdfast.kubeconfig
     #[command(verbatim_doc_comment)]
     Kubeconfig {
-        /// The data directory of a node that serves the Kubernetes API
-        #[arg(long, default_value = "default.etcd")]
-        data_dir: PathBuf,
+        /// The node's data directory [default: /var/lib/holdfast, or else ./default.etcd]
+        #[arg(long)]
+        data_dir: Option<PathBuf>,
     },
     Dump(dump::DumpArgs),
     /// Verify, restore and save snapshot files, including etcd's
@@ -71,6 +71,16 @@ enum Command {
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
     Recover(recover::RecoverArgs),
+    /// Print the completion script for a shell
+    Completion {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages into a directory
+    #[command(hide = true)]
+    Man {
+        directory: PathBuf,
+    },
     /// Print the version
     Version,
 }
@@ -125,8 +135,10 @@ fn command(environment: &Environment) -> clap::Command {
     command
         .bin_name("holdfast")
         .no_binary_name(true)
-        .about(ABOUT)
-        .after_help(AFTER_HELP)
+        .about(format!("{ABOUT}\n{EXAMPLES}"))
+        .long_about(None)
+        .after_help(AFTER_SHORT_HELP)
+        .after_long_help(AFTER_HELP)
         .max_term_width(100)
         .args_override_self(true)
         .args_conflicts_with_subcommands(true)
@@ -142,6 +154,10 @@ fn parse(
     // clap's `help` subcommand cannot have flags.
     if arguments == ["help", "--markdown"] {
         return Ok(Invocation::MarkdownHelp);
+    }
+    // etcd would take these for flags that it no longer has, and start.
+    if arguments == ["--v"] || arguments == ["-V"] {
+        return Ok(Invocation::Command(Box::new(Command::Version)));
     }
     let matches = command.try_get_matches_from(arguments)?;
     if matches.subcommand().is_some() {
@@ -164,10 +180,22 @@ fn run(invocation: Invocation) -> Result<ExitCode, clap::Error> {
         Invocation::Node(config) => serve::run(*config),
         Invocation::MarkdownHelp => print(&flags::markdown()),
         Invocation::Command(command) => match *command {
+            Command::Cluster(command) => cluster::run(&command),
+            Command::Completion { shell } => {
+                let mut script = Vec::new();
+                clap_complete::generate(shell, &mut self::command(&[]), "holdfast", &mut script);
+                print(&String::from_utf8_lossy(&script))
+            }
+            Command::Man { directory } => {
+                clap_mangen::generate_to(self::command(&[]), directory)?;
+                ExitCode::SUCCESS
+            }
             Command::Dev(args) => dev::run(&args),
             Command::Envtest(args) => envtest::run(&args),
             Command::Status(args) => status::run(&args)?,
-            Command::Kubeconfig { data_dir } => kubeconfig::run(&data_dir),
+            Command::Kubeconfig { data_dir } => {
+                kubeconfig::run(&Layout::find(data_dir.as_deref()).data_dir)
+            }
             Command::Dump(args) => dump::run(&args),
             Command::Snapshot(command) => snapshot::run(&command)?,
             Command::Recover(args) => recover::run(&args),

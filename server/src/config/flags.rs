@@ -102,6 +102,9 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     [Holdfast]
     "listen-api-urls" List, "" Supported "URLs of the Kubernetes API; http only on loopback. Defaults to port 6443 if none of etcd's URL and cluster flags is set.";
     "api-cert-dir" Str, "" Supported "Certificate directory of the Kubernetes API; missing certificates are generated. Defaults to pki in the data directory.";
+    "tls-san" List, "" Supported "Additional names and IP addresses for the generated certificate of the Kubernetes API.";
+    "managed" Bool, "false" Supported "Use and renew the certificates and keys that holdfast init or holdfast join put in the data directory.";
+    "listen-join-urls" List, "" Supported "URLs for holdfast join, on a managed member without the Kubernetes API.";
     "guard-registry" Bool, "true" Supported "Reject writes and anonymous reads of the Kubernetes API's keys (/registry/) through the etcd API.";
     "insecure-peers" Bool, "false" Supported "Allow the Kubernetes API with a peer port that lacks mTLS. Also set by HOLDFAST_INSECURE_PEERS.";
     "allow-loopback-backends" Bool, "false" Supported "Connect to nodes and pods that have loopback addresses. For clusters on one machine.";
@@ -173,7 +176,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "authentication-token-webhook-cache-ttl" Duration, "0s" NoEffect "How long to cache webhook responses. Holdfast does not cache them.";
     "authorization-webhook-cache-authorized-ttl" Duration, "0s" NoEffect "How long to cache webhook responses. Holdfast does not cache them.";
     "authorization-webhook-cache-unauthorized-ttl" Duration, "0s" NoEffect "How long to cache webhook responses. Holdfast does not cache them.";
-    "encryption-provider-config" Str, "" Rejected "Encrypt Secrets at rest. Use an encrypted file system instead.";
+    "encryption-provider-config" Str, "" Supported "File with an EncryptionConfiguration that encrypts Secrets at rest: aesgcm, aescbc, secretbox or identity.";
 
     [Cluster]
     "initial-advertise-peer-urls" List, "http://localhost:2380" Supported "Peer URLs to advertise. The member ID is derived from them at bootstrap.";
@@ -217,7 +220,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
 
     [Monitoring]
     "log-level" Choice(&["debug", "info", "warn", "error", "panic", "fatal"]), "info" Supported "Minimum level to log.";
-    "log-format" Choice(&["json", "console"]), "json" Supported "json: one JSON object per line; console: human-readable text.";
+    "log-format" Choice(&["json", "console"]), "json" Supported "json: one JSON object per line; console: tab-separated text. Unless it is set, a terminal gets plain text.";
     "log-outputs" List, "default" Supported "Log destinations: stderr (the default), stdout or file paths.";
     "warning-unary-request-duration" Duration, "300ms" Supported "Log a warning for requests slower than this.";
     "metrics" Choice(&["basic", "extensive"]), "basic" Supported "extensive adds a latency histogram for each gRPC method.";

@@ -5,6 +5,8 @@
 
 mod api;
 pub(crate) mod flags;
+pub(crate) mod layout;
+mod managed;
 pub(crate) mod syntax;
 mod tls;
 mod values;
@@ -50,6 +52,16 @@ pub struct Config {
     pub listen_api_urls: Vec<ListenUrl>,
     /// The certificate directory of the Kubernetes API.
     pub api_cert_dir: PathBuf,
+    /// Additional names for the generated serving certificate of the Kubernetes API.
+    pub tls_sans: Vec<String>,
+    /// The file that configures encryption at rest.
+    pub encryption_config: Option<PathBuf>,
+    /// Whether `holdfast init` or `holdfast join` created this member.
+    pub is_managed: bool,
+    /// The URLs of the cluster API, for a managed member that does not serve the Kubernetes API.
+    pub listen_join_urls: Vec<ListenUrl>,
+    /// The flags that a member that joins this one takes over, with their values.
+    pub cluster_settings: Vec<(String, String)>,
     /// The serving certificate of the Kubernetes API, if it is not in that directory.
     pub api_identity: Option<holdfast_net::tls::Identity>,
     /// The address at which pods reach the Kubernetes API of this member.
@@ -90,6 +102,8 @@ pub struct Config {
     pub ends_with_stdin: bool,
     /// The logging options.
     pub log: logging::Options,
+    /// Whether no flag configures the log, so that it may adapt to a terminal.
+    pub has_default_log: bool,
     /// Warnings to log at startup.
     pub warnings: Vec<ConfigWarning>,
 }
@@ -247,7 +261,18 @@ impl Config {
             values = Values::from_file(&path)?;
             warnings =
                 Vec::from_iter(has_other_flags.then_some(ConfigWarning::ConfigFileOverrides(path)));
+        } else {
+            managed::read_data_dir(&mut values)?;
         }
+        // This variable applies even with a config file, which may be shared with etcd.
+        values.read_holdfast_variable("insecure-peers", environment)?;
+        let mut config = Self::complete(values)?;
+        config.warnings.splice(0..0, warnings);
+        Ok(config)
+    }
+
+    /// Derives the defaults that depend on other flags.
+    fn complete(mut values: Values) -> Result<Self, ConfigError> {
         if let Some(url) = api::secure_url(&values)? {
             values.set(
                 known_flag("listen-api-urls"),
@@ -268,11 +293,8 @@ impl Config {
                 "--listen-api-urls".to_owned(),
             )?;
         }
-        // This variable applies even with a config file, which may be shared with etcd.
-        values.read_holdfast_variable("insecure-peers", environment)?;
-        let mut config = Self::from_values(&values)?;
-        config.warnings.splice(0..0, warnings);
-        Ok(config)
+        managed::set_defaults(&mut values)?;
+        Self::from_values(&values)
     }
 
     /// Returns the configuration of a test server: one member that keeps its data in memory. Ignores the environment.
@@ -283,7 +305,11 @@ impl Config {
     pub fn in_memory(flags: &[(&str, &str)]) -> Result<Self, ConfigError> {
         // Many servers may run concurrently, so each gets few threads. There are no files to scrub.
         let defaults = [("client-shards", "1"), ("scrub-rate", "0")];
-        let mut config = Self::load(&[&defaults, flags].concat(), &[])?;
+        let mut values = Values::default();
+        for (name, value) in [&defaults, flags].concat() {
+            values.set(known_flag(name), value.to_owned(), format!("--{name}"))?;
+        }
+        let mut config = Self::complete(values)?;
         config.store.is_in_memory = true;
         Ok(config)
     }
@@ -393,7 +419,38 @@ impl Config {
                     .to_owned(),
             ));
         }
+        let tls_sans = values.list("tls-san");
+        if let Some(name) = tls_sans
+            .iter()
+            .find(|name| !managed::is_certificate_name(name))
+        {
+            return Err(invalid(
+                values,
+                "tls-san",
+                &format!("expected a DNS name or an IP address, found {name:?}"),
+            ));
+        }
+        if values.is_set("tls-cert-file") && !tls_sans.is_empty() {
+            return Err(ConfigError::Invalid(
+                "--tls-san applies only to generated certificates, not to --tls-cert-file"
+                    .to_owned(),
+            ));
+        }
+        let encryption_config = optional_path(values.string("encryption-provider-config"));
+        if encryption_config.is_some() && !has_api {
+            return Err(ConfigError::Invalid(
+                "--encryption-provider-config applies only to the Kubernetes API, which is off; etcd clients must encrypt their own values".to_owned(),
+            ));
+        }
         Ok(Self {
+            tls_sans,
+            encryption_config,
+            is_managed: values.boolean("managed"),
+            listen_join_urls: urls(values, "listen-join-urls", ListenUrl::parse_api)?,
+            cluster_settings: managed::cluster_settings(values),
+            has_default_log: !["log-level", "log-format", "log-outputs"]
+                .iter()
+                .any(|flag| values.is_set(flag)),
             client_tls,
             api_cert_dir,
             api_identity: api::identity(values, "tls-cert-file", "tls-private-key-file")?,

@@ -139,6 +139,17 @@ impl Values {
         })
     }
 
+    /// Adds the flags of `defaults` that are not set.
+    pub(super) fn fill_from(&mut self, defaults: Self) {
+        for (name, setting) in defaults.0 {
+            self.0.entry(name).or_insert(setting);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.0.contains_key(known_flag(name).name)
     }
@@ -220,7 +231,7 @@ fn file_entries(path: &Path) -> Result<Vec<(String, Json)>, String> {
 }
 
 /// Formats the error for an unknown key, and suggests the most similar flag.
-fn unknown_key(key: &str) -> String {
+pub(super) fn unknown_key(key: &str) -> String {
     const MIN_SIMILARITY: f64 = 0.8;
     let candidates = FLAGS.iter().filter(|flag| flag.group != Group::Legacy);
     let best = candidates

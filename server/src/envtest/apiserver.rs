@@ -6,6 +6,7 @@ use std::path::Path;
 
 use holdfast_apiserver::options::{AdmissionPlugin, ServiceCidr};
 use holdfast_store::internal::types::error_chain;
+use holdfast_store::internal::version::HOLDFAST_VERSION;
 
 use super::{Flags, find_flag, runtime, server_config, wants_help};
 use crate::config::flags::{self, Group, Support};
@@ -22,7 +23,14 @@ See `holdfast envtest --help`.
 
 /// Serves until the process is terminated.
 pub(super) fn run(flags: &Flags) -> Result<(), String> {
-    if wants_help(flags) || find_flag(flags, "version").is_some() {
+    if find_flag(flags, "version").is_some() {
+        return writeln!(
+            io::stdout(),
+            "Kubernetes v1.37 (Holdfast {HOLDFAST_VERSION})"
+        )
+        .map_err(|error| error.to_string());
+    }
+    if wants_help(flags) {
         return io::stdout()
             .write_all(HELP.as_bytes())
             .map_err(|error| error.to_string());
@@ -31,6 +39,12 @@ pub(super) fn run(flags: &Flags) -> Result<(), String> {
         return Err("this is a test server that keeps objects in memory, and cannot use --etcd-servers with https. \
                     For a real cluster, run the binary under the name holdfast"
             .to_owned());
+    }
+    if find_flag(flags, "cert-dir")
+        .or(find_flag(flags, "tls-cert-file"))
+        .is_none()
+    {
+        return Err("--cert-dir or --tls-cert-file is required".to_owned());
     }
     let (supported, ignored) = translate(flags);
     let supported: Vec<_> = supported

@@ -35,6 +35,15 @@ pub(super) fn install(directory: Option<&Path>) -> Result<PathBuf, String> {
             fs::write(directory.join(MARKER), "")?;
         }
         for (name, target) in &links {
+            if directory
+                .join(name)
+                .symlink_metadata()
+                .is_ok_and(|file| !file.is_symlink())
+            {
+                return Err(io::Error::other(format!(
+                    "it already has a file named {name}"
+                )));
+            }
             // Other tests may be using the link, so it is replaced atomically.
             let temporary = directory.join(format!(".{name}.{}", std::process::id()));
             symlink(target, &temporary)?;

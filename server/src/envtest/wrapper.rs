@@ -4,16 +4,18 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::{Command, ExitCode};
+use std::process::{Command, ExitCode, ExitStatus};
 
+use futures_util::{StreamExt as _, stream};
 use holdfast_apiserver::faults::SEED_VARIABLE;
-use holdfast_apiserver::pki::KUBECONFIG;
 use holdfast_store::internal::types::error_chain;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, getpgrp, kill_process};
+use rustix::termios::tcgetpgrp;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{runtime, server_config};
-use crate::serve;
-use crate::signals::Signals;
+use crate::pki::kubeconfig::KUBECONFIG;
+use crate::{logging, serve};
 
 /// Runs the command and returns its exit code.
 pub(super) fn run(
@@ -29,32 +31,59 @@ pub(super) fn run(
         ("data-dir", &directory.path().to_string_lossy()),
         ("disable-admission-plugins", "ServiceAccount"),
     ])?;
-    let seed = config.api_faults.as_ref().map(|faults| faults.seed());
+    let faults = config.api_faults.clone();
+    let seed = faults.as_ref().map(|faults| faults.seed());
+    if std::env::var_os("KUBEBUILDER_ATTACH_CONTROL_PLANE_OUTPUT")
+        .is_some_and(|value| value == "true")
+    {
+        logging::start(&config.log).map_err(describe)?;
+    }
     let status = runtime()?.block_on(async {
-        let mut signals = Signals::new(false).map_err(describe)?;
+        let mut signals = Vec::new();
+        for forwarded in [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT] {
+            let mut handler = signal(SignalKind::from_raw(forwarded.as_raw())).map_err(describe)?;
+            signals.push(stream::poll_fn(move |context| handler.poll_recv(context)).map(move |()| forwarded));
+        }
+        let mut signals = stream::select_all(signals);
         let running = serve::start(config).map_err(|error| error_chain(&error))?;
         running.bootstrapped().await;
-        let mut child = Command::new(program)
+        let child = Command::new(program)
             .args(arguments)
             .env("KUBECONFIG", directory.path().join(KUBECONFIG))
             .env("KUBEBUILDER_ASSETS", assets)
             .envs(seed.map(|seed| (SEED_VARIABLE, seed.to_string())))
-            .spawn()
-            .map_err(|error| format!("cannot run {}: {error}", program.display()))?;
+            .spawn();
+        let mut child = match child {
+            Ok(child) => child,
+            // The exit codes of a shell.
+            Err(error) => {
+                let _ = writeln!(io::stderr(), "holdfast envtest: cannot run {}: {error}", program.display());
+                let code = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
+                return Ok(ExitStatus::from_raw(code << 8));
+            }
+        };
         let pid = Pid::from_child(&child);
         let mut exit = tokio::task::spawn_blocking(move || child.wait());
         let status = loop {
             tokio::select! {
                 status = &mut exit => break status,
-                // The server stays up while the tests clean up. The terminal sends SIGINT to the command too.
-                signal = signals.next() => if signal == "SIGTERM" {
-                    let _ = kill_process(pid, Signal::TERM);
+                // The server stays up while the tests clean up. A terminal sends its signals to the command too.
+                Some(signal) = signals.next() => if signal == Signal::TERM || tcgetpgrp(io::stdin()) != Ok(getpgrp()) {
+                    let _ = kill_process(pid, signal);
                 },
             }
         };
         std::mem::forget(running);
         status.map_err(io::Error::other).flatten().map_err(describe)
     })?;
+    logging::flush();
+    if faults.is_some_and(|faults| faults.total() == 0) {
+        let _ = writeln!(
+            io::stderr(),
+            "holdfast envtest: no fault was injected into the server of KUBECONFIG. Unless the tests start their own \
+             servers, check HOLDFAST_FAULT_USER_AGENT"
+        );
+    }
     if let Some(seed) = seed.filter(|_| !status.success()) {
         let _ = writeln!(
             io::stderr(),

@@ -15,6 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -35,6 +36,9 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One queue for each output of this process.
 static QUEUES: OnceLock<Vec<Arc<Queue>>> = OnceLock::new();
+
+/// While the log is held: the lines so far, and whether each is a warning or an error.
+static HELD: Mutex<Option<Vec<(String, bool)>>> = Mutex::new(None);
 
 /// The target of events that terminate the process. They are logged with the level `fatal`.
 pub const FATAL: &str = "holdfast::fatal";
@@ -57,6 +61,8 @@ pub enum Format {
     Json,
     /// Tab-separated text.
     Console,
+    /// The time of day, the level, the message and `name=value` pairs.
+    Terminal,
 }
 
 /// A log destination.
@@ -144,8 +150,32 @@ pub fn start(options: &Options) -> io::Result<()> {
     Ok(())
 }
 
+/// Holds back all lines until [`release`], or until startup has taken so long that the user should see why.
+pub(crate) fn hold(timeout: Duration) {
+    *HELD.lock() = Some(Vec::new());
+    std::thread::spawn(move || {
+        std::thread::sleep(timeout);
+        release(true);
+    });
+}
+
+/// Writes the warnings and errors that were held back, and with `includes_info` all other lines.
+pub(crate) fn release(includes_info: bool) {
+    let held = HELD.lock().take();
+    for (line, _) in held
+        .iter()
+        .flatten()
+        .filter(|(_, is_warning)| includes_info || *is_warning)
+    {
+        for queue in QUEUES.get().into_iter().flatten() {
+            queue.add(line, false);
+        }
+    }
+}
+
 /// Waits, with a short timeout, until all queued lines are written. Call it before the process exits.
 pub fn flush() {
+    release(false);
     let deadline = Instant::now() + FLUSH_TIMEOUT;
     for queue in QUEUES.get().into_iter().flatten() {
         queue.flush(deadline);
@@ -192,6 +222,7 @@ struct Outputs(Vec<Arc<Queue>>);
 struct EventWriter<'a> {
     queues: &'a [Arc<Queue>],
     is_fatal: bool,
+    is_warning: bool,
 }
 
 impl<'a> MakeWriter<'a> for Outputs {
@@ -201,6 +232,7 @@ impl<'a> MakeWriter<'a> for Outputs {
         EventWriter {
             queues: &self.0,
             is_fatal: false,
+            is_warning: false,
         }
     }
 
@@ -208,6 +240,7 @@ impl<'a> MakeWriter<'a> for Outputs {
         EventWriter {
             queues: &self.0,
             is_fatal: metadata.target() == FATAL,
+            is_warning: *metadata.level() <= Level::WARN,
         }
     }
 }
@@ -215,6 +248,10 @@ impl<'a> MakeWriter<'a> for Outputs {
 impl Write for EventWriter<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
+        if let Some(held) = &mut *HELD.lock() {
+            held.push((text.into_owned(), self.is_warning));
+            return Ok(line.len());
+        }
         for queue in self.queues {
             queue.add(&text, self.is_fatal);
         }
@@ -333,6 +370,25 @@ impl Record {
                 let mut line = format!("{time}\t{level}\t{caller}\t{}", self.message);
                 if !self.fields.is_empty() {
                     line = line + "\t" + &json_object(self.fields.into_iter());
+                }
+                line + "\n"
+            }
+            Format::Terminal => {
+                let mut line = format!(
+                    "{}Z {:5} {}",
+                    &time[11..19],
+                    level.to_uppercase(),
+                    self.message
+                );
+                for (name, value) in self.fields {
+                    let is_word = |text: &&str| {
+                        !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic())
+                    };
+                    let value = value
+                        .as_str()
+                        .filter(is_word)
+                        .map_or_else(|| value.to_string(), str::to_owned);
+                    let _ = write!(line, " {}={value}", name.replace('_', "-"));
                 }
                 line + "\n"
             }

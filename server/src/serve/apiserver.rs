@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use holdfast_apiserver::options::{AuthOptions, Host, Options};
+use holdfast_apiserver::storage::encryption::EncryptionConfig;
 use holdfast_apiserver::{ApiServer, AuthConfig, audit};
 use holdfast_net::dialer::Dialer;
 use holdfast_store::internal::metrics;
 use holdfast_store::internal::raft::node::Node;
 use holdfast_store::internal::version::HOLDFAST_VERSION;
+use tokio::sync::watch;
 
+use super::certificates::CaBundles;
 use crate::config::Config;
 use crate::kube_storage::NodeStorage;
 use crate::logging::Queue;
@@ -27,20 +30,32 @@ pub(super) fn load_auth(options: AuthOptions) -> Result<AuthConfig, String> {
     })
 }
 
-/// Builds the API server. `dialer` connects to the client ports of other members.
-pub(super) fn build(
-    node: &Node,
-    config: &Config,
-    auth: AuthConfig,
-    dialer: Dialer,
-    port: u16,
-    [client_ca, request_header_ca]: [String; 2],
-) -> ApiServer {
-    let storage = Arc::new(NodeStorage {
-        node: node.clone(),
-        request_timeout: config.store.request_timeout,
-        max_request_bytes: config.store.max_request_bytes,
-    });
+/// What the API server takes from the rest of the node.
+pub(super) struct Parts {
+    pub(super) auth: AuthConfig,
+    pub(super) encryption: EncryptionConfig,
+    /// Connects to the client ports of other members.
+    pub(super) dialer: Dialer,
+    pub(super) port: u16,
+    pub(super) bundles: Arc<CaBundles>,
+    pub(super) warning: watch::Sender<Option<&'static str>>,
+}
+
+/// Builds the API server. Fails if stored objects cannot be decrypted.
+pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiServer, String> {
+    let Parts {
+        auth,
+        encryption,
+        dialer,
+        port,
+        bundles,
+        warning,
+    } = parts;
+    let storage = Arc::new(NodeStorage::new(node.clone(), config));
+    if !config.listen_api_urls.is_empty() {
+        encryption.verify(&*storage)?;
+    }
+    let storage = encryption.wrap(storage);
     let ui = Box::new(Ui::new(node.clone(), storage.clone(), dialer));
     let options = Options {
         holdfast_version: HOLDFAST_VERSION,
@@ -49,28 +64,50 @@ pub(super) fn build(
         advertise_address: config.advertise_address,
         slow_request_threshold: config.slow_request,
         service_cidr: config.service_cidr,
-        client_ca,
-        request_header_ca,
+        request_header_ca: bundles.request_header.clone(),
         runs_controllers: config.runs_controllers,
         faults: config.api_faults.clone(),
     };
-    let host = Box::new(NodeHost(node.clone()));
-    ApiServer::new(storage, host, ui, auth, options, node.metrics().registry())
+    let host = Box::new(NodeHost {
+        node: node.clone(),
+        bundles,
+        warning,
+    });
+    Ok(ApiServer::new(
+        storage,
+        host,
+        ui,
+        auth,
+        options,
+        node.metrics().registry(),
+    ))
 }
 
-struct NodeHost(Node);
+struct NodeHost {
+    node: Node,
+    bundles: Arc<CaBundles>,
+    warning: watch::Sender<Option<&'static str>>,
+}
 
 impl Host for NodeHost {
     fn member_urls(&self) -> Vec<String> {
-        let members = self.0.reader().view().members.list();
+        let members = self.node.reader().view().members.list();
         members
             .into_iter()
             .flat_map(|member| member.client_urls)
             .collect()
     }
 
+    fn client_ca(&self) -> String {
+        self.bundles.client()
+    }
+
+    fn set_warning(&self, warning: Option<&'static str>) {
+        self.warning.send_replace(warning);
+    }
+
     fn render_metrics(&self) -> (&'static str, String) {
-        (metrics::CONTENT_TYPE, self.0.metrics().render())
+        (metrics::CONTENT_TYPE, self.node.metrics().render())
     }
 }
 

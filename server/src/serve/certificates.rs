@@ -1,18 +1,24 @@
-//! Loads the client, peer and Kubernetes API certificates of a node, and warns before they expire.
+//! Loads the client, peer and Kubernetes API certificates of a node, renews the generated ones, and warns
+//! before any expires.
 
-use std::path::Path;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_apiserver::pki::{KUBECONFIG, Pki};
 use holdfast_net::dialer::Dialer;
 use holdfast_net::listener::Socket;
 use holdfast_net::tls::{AllowedNames, ClientAuthMode, Settings, Tls, certificates_pem};
 use holdfast_store::internal::bootstrap::StartError as MemberError;
 use holdfast_store::internal::metrics::Metrics;
+use parking_lot::Mutex;
 
 use super::StartError;
 use crate::config::Config;
+use crate::pki::kubeconfig::KUBECONFIG;
+use crate::pki::{Pki, write_if_changed};
+use crate::shell;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -39,37 +45,101 @@ pub(super) fn client_port_dialer(config: &Config) -> Result<Dialer, StartError> 
     Ok(Dialer::new(open(settings)?))
 }
 
-/// Loads the certificates of the Kubernetes API if it is served with TLS, and generates missing ones. Also returns the
-/// client CAs and the request header CAs, as PEM.
+/// The CAs that the Kubernetes API trusts, as PEM.
+#[derive(Default)]
+pub(super) struct CaBundles {
+    client_files: Vec<PathBuf>,
+    client: Mutex<String>,
+    pub(super) request_header: String,
+}
+
+impl CaBundles {
+    pub(super) fn client(&self) -> String {
+        self.client.lock().clone()
+    }
+
+    /// Reads the client CAs again. If that fails, so does their reload for TLS, which logs the cause.
+    pub(super) fn reload(&self) {
+        if let Ok(bundle) = certificates_pem(&self.client_files) {
+            *self.client.lock() = bundle;
+        }
+    }
+}
+
+/// Returns the address of the first listener that uses TLS.
+pub(super) fn secure_address(sockets: &[Socket]) -> Option<SocketAddr> {
+    let mut bound = sockets.iter().map(Socket::bound);
+    bound
+        .find(|bound| bound.schemes.tls)
+        .map(|bound| bound.address)
+}
+
+/// Issues the generated certificates of a member that is not managed, and writes its kubeconfig.
+fn ensure_generated(config: &Config, mut address: SocketAddr) -> io::Result<()> {
+    if config.api_identity.is_some() || config.is_managed {
+        return Ok(());
+    }
+    let pki = Pki::new(&config.api_cert_dir);
+    let mut names = config.api_names();
+    if address.ip().is_unspecified() {
+        address.set_ip([127, 0, 0, 1].into());
+    }
+    names.push(address.ip().to_string());
+    pki.ensure_api(&names, SystemTime::now())?;
+    let kubeconfig = pki.kubeconfig(&[("holdfast", &format!("https://{address}"))])?;
+    write_if_changed(&config.store.data_dir.join(KUBECONFIG), &kubeconfig)
+}
+
+/// Renews those certificates when they are due. Never returns.
+pub(super) async fn renew_generated(
+    config: Arc<Config>,
+    address: SocketAddr,
+    bundles: Arc<CaBundles>,
+) {
+    loop {
+        tokio::time::sleep(DAY / 24).await;
+        let (config, bundles) = (config.clone(), bundles.clone());
+        let renewed = tokio::task::spawn_blocking(move || {
+            ensure_generated(&config, address).map(|()| bundles.reload())
+        });
+        if let Ok(Err(error)) = renewed.await {
+            tracing::warn!(%error, "cannot renew the certificates of the Kubernetes API; will retry");
+        }
+    }
+}
+
+/// Returns the command that saves a snapshot from a client port that uses the generated certificates.
+pub(super) fn snapshot_command(config: &Config, address: SocketAddr) -> String {
+    let pki = Pki::new(&config.api_cert_dir);
+    let admin = pki.identity("admin");
+    let host = match address.ip().is_unspecified() {
+        true => format!("127.0.0.1:{}", address.port()),
+        false => address.to_string(),
+    };
+    let [ca, certificate, key] =
+        [pki.ca_file(), admin.certificate, admin.key].map(|path| shell::path(&path));
+    format!(
+        "etcdctl --endpoints https://{host} --cacert {ca} --cert {certificate} --key {key} snapshot save snapshot.db"
+    )
+}
+
+/// Loads the certificates of the API port if it uses TLS at `address`, and issues missing ones.
 pub(super) fn load_for_api(
     config: &Config,
-    sockets: &[Socket],
-) -> Result<(Option<Arc<Tls>>, [String; 2]), StartError> {
-    let bound = sockets.iter().map(Socket::bound);
-    let secure: Vec<_> = bound
-        .filter(|bound| bound.schemes.tls)
-        .map(|bound| bound.address)
-        .collect();
-    let Some(first) = secure.first() else {
+    address: Option<SocketAddr>,
+) -> Result<(Option<Arc<Tls>>, CaBundles), StartError> {
+    let Some(address) = address else {
         return Ok(Default::default());
     };
     let dir = &config.api_cert_dir;
-    let addresses: Vec<_> = secure
-        .iter()
-        .map(|address| address.ip())
-        .chain([config.service_cidr.first().into()])
-        .collect();
     let open = || {
+        ensure_generated(config, address)?;
         let mut client_cas = Vec::from_iter(config.api_auth.client_ca_file.clone());
-        let identity = match &config.api_identity {
-            Some(identity) => Some(identity.clone()),
-            None => {
-                let pki = Pki::open(dir, &addresses)?;
-                pki.write_kubeconfig(&config.store.data_dir.join(KUBECONFIG), *first)?;
-                client_cas.splice(..0, pki.settings().ca_file);
-                pki.settings().identity
-            }
-        };
+        let identity = config.api_identity.clone().or_else(|| {
+            let pki = Pki::new(dir);
+            client_cas.insert(0, pki.ca_file());
+            Some(pki.identity("apiserver"))
+        });
         let proxy = config
             .api_auth
             .request_header
@@ -88,10 +158,12 @@ pub(super) fn load_for_api(
             proxy_ca_file: proxy.clone(),
             ..Settings::default()
         })?;
-        Ok((
-            Some(tls),
-            [certificates_pem(&client_cas)?, certificates_pem(&proxy)?],
-        ))
+        let bundles = CaBundles {
+            client: Mutex::new(certificates_pem(&client_cas)?),
+            client_files: client_cas,
+            request_header: certificates_pem(&proxy)?,
+        };
+        Ok((Some(tls), bundles))
     };
     open().map_err(|source| StartError::Certificates {
         dir: config

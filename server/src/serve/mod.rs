@@ -1,12 +1,13 @@
 //! Builds a node from its configuration, starts it and shuts it down.
 //!
 //! - `apiserver`: connects the Kubernetes API server to the node.
-//! - `certificates`: loads certificates and monitors their expiry.
+//! - `banner`: the first commands to try. `certificates`: loads and renews certificates.
 //! - `etcd_migration`: instructions for importing an etcd data directory.
 //! - `process`: runs the node as a process. `systemd`: notifies the service manager.
 //! - `quarantine`: runs a member that must not participate in its cluster.
 
 mod apiserver;
+pub(crate) mod banner;
 mod certificates;
 mod etcd_migration;
 mod process;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_apiserver::ApiServer;
+use holdfast_apiserver::storage::encryption::EncryptionConfig;
 use holdfast_etcd::authentication::{Authenticator, TokenProvider};
 use holdfast_etcd::http::{AccessController, Endpoints, HttpHandler, MetricsRouter};
 use holdfast_etcd::{HttpOnlyRouter, Router};
@@ -36,6 +38,9 @@ use holdfast_store::internal::storage::data_dir::DataDirError;
 pub use process::run;
 
 use crate::config::{Config, ConfigError};
+use crate::managed;
+use crate::managed::manager::Manager;
+use crate::managed::service::ClusterApi;
 
 /// How long connections may take to drain at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -57,6 +62,12 @@ pub enum StartError {
         /// Instructions for importing the data.
         instructions: String,
     },
+    /// The certificates and keys from `holdfast init` or `holdfast join` cannot be read or renewed.
+    #[error(transparent)]
+    Managed(io::Error),
+    /// An encryption key is missing. The message says what to do.
+    #[error("{0}")]
+    Encryption(String),
     /// The certificates of the Kubernetes API cannot be read or generated.
     #[error("cannot use the certificates in {dir} (--api-cert-dir)")]
     Certificates {
@@ -168,14 +179,28 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let files = rlimit::open_files()?;
     let tokens = TokenProvider::parse(&config.auth_token).map_err(ConfigError::Invalid)?;
     let api_auth = apiserver::load_auth(config.api_auth.clone()).map_err(ConfigError::Invalid)?;
+    let encryption = config
+        .encryption_config
+        .as_deref()
+        .map(EncryptionConfig::load);
+    let encryption = encryption.transpose().map_err(|message| {
+        StartError::Encryption(format!(
+            "{message}. If that file is lost, copy it from another member or restore a backup"
+        ))
+    })?;
     // Bind first, so that a failure leaves nothing on disk. Clients that connect now wait until the node is ready.
     let sockets = [
         bind(&config.listen_client_urls)?,
         bind(&config.listen_client_http_urls)?,
         bind(&config.listen_metrics_urls)?,
-        bind(&config.listen_api_urls)?,
+        bind(&[&config.listen_api_urls[..], &config.listen_join_urls].concat())?,
     ];
     resolve_port_zero(&mut config.store.advertise_client_urls, &sockets[CLIENTS]);
+    let cluster_state = config.is_managed.then(|| {
+        let state = managed::files::load(&config.layout())?;
+        managed::files::write(&config, &state, &[]).map(|()| state)
+    });
+    let cluster_state = cluster_state.transpose().map_err(StartError::Managed)?;
     let client_tls = certificates::open(config.client_tls.clone())?;
     let prepared =
         PreparedMember::open(config.store.clone(), files).map_err(|error| match &error {
@@ -187,7 +212,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         })?;
 
     let [mut clients, http, monitoring, api_sockets] = sockets;
-    let (api_tls, ca_bundles) = certificates::load_for_api(&config, &api_sockets)?;
+    let api_address = certificates::secure_address(&api_sockets);
+    let (api_tls, bundles) = certificates::load_for_api(&config, api_address)?;
+    let bundles = Arc::new(bundles);
     // Anonymous clients cannot read the Kubernetes API's keys on the client port. If that port has no certificates, it
     // uses those of the API, so that administrators can authenticate.
     let fallback_tls = api_tls
@@ -217,7 +244,13 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let endpoints = Arc::new(Endpoints::new(node.clone(), config.store.request_timeout));
     let access = AccessController::new(&config.cors, &config.host_whitelist);
     let http_handler = HttpHandler::new(endpoints.clone(), access, config.has_gateway);
-    let options = service_options(&config, fallback_tls.is_some());
+    let (warning, warning_rx) = tokio::sync::watch::channel(None);
+    let fallback_address = clients.first().filter(|_| fallback_tls.is_some());
+    let options = service_options(
+        &config,
+        fallback_address.map(|socket| socket.bound().address),
+        warning_rx,
+    );
     let authenticator = Authenticator::start(tokens, config.bcrypt_cost)?;
     node.sessions().reset(config.auth_token_ttl);
     let service = Router::new(
@@ -230,14 +263,15 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let shards = Shards::start(config.client_shards)?;
     shards.handles()[0].spawn(service.monitor_leader(config.store.election_timeout));
     shards.handles()[0].spawn(certificates::monitor_expiry(tls_configs));
-    let api = Arc::new(apiserver::build(
-        &node,
-        &config,
-        api_auth,
-        certificates::client_port_dialer(&config)?,
-        api_port,
-        ca_bundles,
-    ));
+    let parts = apiserver::Parts {
+        auth: api_auth,
+        encryption: encryption.unwrap_or_default(),
+        dialer: certificates::client_port_dialer(&config)?,
+        port: api_port,
+        bundles: bundles.clone(),
+        warning,
+    };
+    let api = Arc::new(apiserver::build(&node, &config, parts).map_err(StartError::Encryption)?);
     let has_objects =
         !config.listen_api_urls.is_empty() || registry_guard::is_set(&node.reader().view());
     if has_objects && !config.listen_client_urls.is_empty() {
@@ -254,12 +288,40 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         shards: &shards,
         options: listen_options(&config, files),
     };
+    let api_listeners = if let Some(state) = cluster_state {
+        let on_write = Box::new(move || bundles.reload());
+        let manager = Arc::new(Manager::new(
+            config.clone(),
+            member.handle().clone(),
+            state,
+            on_write,
+        ));
+        shards.handles()[0].spawn(manager.clone().run());
+        let kubernetes = (!config.listen_api_urls.is_empty()).then(|| api.clone());
+        serve.start(
+            api_sockets,
+            api_tls,
+            Arc::new(ClusterApi {
+                manager,
+                kubernetes,
+            }),
+        )?
+    } else {
+        if let Some(address) = api_address {
+            shards.handles()[0].spawn(certificates::renew_generated(
+                Arc::new(config.clone()),
+                address,
+                bundles,
+            ));
+        }
+        serve.start(api_sockets, api_tls, api.clone())?
+    };
     // In index order: `CLIENTS`, `HTTP`, `METRICS`, `API`.
     let listeners = vec![
         serve.start(clients, client_tls.clone().or(fallback_tls), service)?,
         serve.start(http, client_tls.clone(), http_only)?,
         serve.start(monitoring, client_tls, monitor)?,
-        serve.start(api_sockets, api_tls, api.clone())?,
+        api_listeners,
     ];
     Ok(Running {
         listeners,
@@ -283,12 +345,21 @@ fn resolve_port_zero(advertised: &mut [String], sockets: &[Socket]) {
     }
 }
 
-fn service_options(config: &Config, uses_kubernetes_ca: bool) -> holdfast_etcd::Options {
+/// `fallback_address` is that of the client port, if it uses the certificates of the Kubernetes API.
+fn service_options(
+    config: &Config,
+    fallback_address: Option<SocketAddr>,
+    warning: tokio::sync::watch::Receiver<Option<&'static str>>,
+) -> holdfast_etcd::Options {
     holdfast_etcd::Options {
         response_idle_timeout: config.unread_timeout,
         slow_request: config.slow_request,
         has_extensive_metrics: config.has_extensive_metrics,
-        uses_kubernetes_ca,
+        uses_kubernetes_ca: fallback_address.is_some(),
+        snapshot_command: fallback_address
+            .filter(|_| config.api_identity.is_none())
+            .map(|address| certificates::snapshot_command(config, address)),
+        warning,
         guard: match (config.guards_registry, config.listen_api_urls.is_empty()) {
             (false, _) => Enforcement::Never,
             (true, true) => Enforcement::IfMarked,

@@ -1,25 +1,31 @@
 //! Runs a node as a process: logs its configuration, serves until a signal or a fatal error, and exits.
 
 use std::io::{self, IsTerminal as _, Write as _};
-use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 
-use holdfast_apiserver::pki::KUBECONFIG;
-use holdfast_net::tls::{ClientAuthMode, Settings};
 use holdfast_net::url::ListenUrl;
 use holdfast_store::internal::runtime::rlimit;
 use holdfast_store::internal::storage::data_dir::is_quarantined;
 use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
 use tokio::runtime::Handle;
 
+use super::banner::banner;
 use super::{API, CLIENTS, HTTP, METRICS, Running, StartError, quarantine, start, systemd};
 use crate::config::{Config, ConfigWarning};
-use crate::logging;
 use crate::signals::Signals;
+use crate::{logging, managed};
+
+/// On a terminal, the log waits this long for the banner.
+const BANNER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs a node until it receives a signal or hits a fatal error.
-pub fn run(config: Config) -> ExitCode {
+pub fn run(mut config: Config) -> ExitCode {
+    if config.has_default_log && io::stderr().is_terminal() {
+        config.log.format = logging::Format::Terminal;
+        logging::hold(BANNER_TIMEOUT);
+    }
     if let Err(error) = logging::start(&config.log) {
         let _ = writeln!(io::stderr(), "holdfast: {error}");
         return ExitCode::FAILURE;
@@ -48,8 +54,14 @@ fn serve(config: Config) -> ExitCode {
         };
         log_config(&config);
         rlimit::raise_open_files();
-        let banner = banner(&config);
         let saved_config = config.clone();
+        if config.is_managed && config.store.is_joining {
+            let config = config.clone();
+            // The member promotes itself whether or not this works.
+            tokio::spawn(async move {
+                let _ = managed::client::await_promotion(&config, |progress| tracing::info!("{progress}")).await;
+            });
+        }
         let started = tokio::select! {
             started = tokio::task::spawn_blocking(move || start(config)) => started,
             // Exit without cleanup: startup is crash-safe at every point.
@@ -71,16 +83,12 @@ fn serve(config: Config) -> ExitCode {
         };
         tracing::info!("ready to serve client requests");
         for bound in running.bound(CLIENTS) {
-            if bound.schemes.plain {
-                tracing::info!(
-                    traffic = "grpc+http",
-                    address = %bound,
-                    "serving client traffic insecurely; this is strongly discouraged!"
-                );
-            }
-            if bound.schemes.tls {
-                tracing::info!(traffic = "grpc+http", address = %bound, "serving client traffic securely");
-            }
+            let message = match (bound.schemes.plain, bound.schemes.tls) {
+                (true, false) => "serving client traffic insecurely; this is strongly discouraged!",
+                (true, true) => "serving client traffic insecurely, and with TLS for clients that use https",
+                (false, _) => "serving client traffic securely",
+            };
+            tracing::info!(traffic = "grpc+http", address = %bound, "{message}");
         }
         for (listener, traffic) in [(HTTP, "http"), (METRICS, "metrics")] {
             for bound in running.bound(listener) {
@@ -90,18 +98,18 @@ fn serve(config: Config) -> ExitCode {
         }
         for bound in running.bound(API) {
             let traffic = if bound.schemes.tls { "https" } else { "http" };
-            tracing::info!(traffic, address = %bound, "serving the Kubernetes API");
+            let service = if saved_config.listen_api_urls.is_empty() { "joins" } else { "the Kubernetes API" };
+            tracing::info!(traffic, address = %bound, "serving {service}");
         }
-        if running.bound(API).is_empty() {
+        if saved_config.listen_api_urls.is_empty() {
             tracing::info!("the Kubernetes API is off; --listen-api-urls turns it on");
         }
         systemd::notify("READY=1");
         if io::stdout().is_terminal() || std::env::args_os().len() == 1 {
-            // Flush the log first, so that the banner is printed last.
-            logging::flush();
             // If this fails, there is no reader.
-            let _ = io::stdout().write_all(banner(running.client_addr()).as_bytes());
+            let _ = writeln!(io::stdout(), "{}", banner(&saved_config, running.client_addr()));
         }
+        logging::release(false);
         let exit_cause = tokio::select! {
             name = signals.next() => Ok(name),
             reason = running.node().failed() => Err(reason),
@@ -221,76 +229,5 @@ fn log_config(config: &Config) {
                 "a config file is given: all other flags and variables are ignored"
             ),
         }
-    }
-}
-
-/// Returns a function that formats the banner, which suggests first commands to an interactive user.
-fn banner(config: &Config) -> impl FnOnce(SocketAddr) -> String + use<> {
-    let data_dir = config.store.data_dir.display().to_string();
-    let kubectl = config
-        .listen_api_urls
-        .first()
-        .filter(|_| config.api_identity.is_none())
-        .map(|url| {
-            let flags = if url.is_secure() {
-                format!("--kubeconfig {data_dir}/{KUBECONFIG}")
-            } else {
-                format!("--server {url}")
-            };
-            let web_ui = if url.is_secure() {
-                format!("kubectl {flags} proxy            # then open http://127.0.0.1:8001/\n  ")
-            } else {
-                String::new()
-            };
-            format!("kubectl {flags} get namespaces\n  {web_ui}")
-        });
-    let kubectl = kubectl.unwrap_or_default();
-    let is_secure = config.listen_client_urls[0].is_secure();
-    let certificates = config.client_tls.as_ref().filter(|_| is_secure);
-    let certificates = certificates.map(certificate_flags).unwrap_or_default();
-    let scheme = if is_secure { "https" } else { "http" };
-    move |address| {
-        let etcdctl = match address.to_string().as_str() {
-            "127.0.0.1:2379" if !is_secure => "etcdctl".to_owned(),
-            other if !is_secure => format!("etcdctl --endpoints={other}"),
-            other => format!("etcdctl --endpoints=https://{other}{certificates}"),
-        };
-        format!(
-            "\nHoldfast {HOLDFAST_VERSION} is ready on {scheme}://{address}, with its data in {data_dir}.\n\n\
-             Try it in another terminal:\n  \
-             {etcdctl} put greeting hello\n  \
-             {etcdctl} get greeting\n  \
-             {etcdctl} watch greeting\n  \
-             {kubectl}curl{certificates} {scheme}://{address}/health\n\n\
-             Press Ctrl-C to stop; the data is kept. Settings: holdfast --help\n\n"
-        )
-    }
-}
-
-/// Returns the flags that etcdctl or curl needs to connect to a node with TLS.
-fn certificate_flags(tls: &Settings) -> String {
-    let server_cert = tls.identity.as_ref().map(|identity| &identity.certificate);
-    let trusted = tls.ca_file.as_ref().or(server_cert);
-    let mut flags =
-        trusted.map_or_else(String::new, |file| format!(" --cacert {}", file.display()));
-    if tls.client_auth == ClientAuthMode::Required {
-        flags.push_str(" --cert CLIENT.crt --key CLIENT.key");
-    }
-    flags
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_banner_shows_the_endpoint_only_if_it_is_not_etcdctls_default() {
-        let text = |address: &str| banner(&Config::default())(address.parse().unwrap());
-        assert!(text("127.0.0.1:2379").contains("\n  etcdctl put greeting hello\n"));
-        assert!(
-            text("127.0.0.1:9")
-                .contains("\n  etcdctl --endpoints=127.0.0.1:9 put greeting hello\n")
-        );
-        assert!(text("127.0.0.1:9").contains("data in default.etcd"));
     }
 }

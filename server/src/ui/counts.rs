@@ -21,6 +21,7 @@ impl Ui {
     pub(super) fn counts(
         &self,
         resource_set: &ResourceSet,
+        query: &Query,
         viewer: Viewer,
     ) -> Result<Value, Status> {
         let snapshot = self.storage.snapshot();
@@ -31,6 +32,13 @@ impl Ui {
             let prefix = format!("{OBJECT_PREFIX}{}/", resource.prefix);
             let count = self.count(&snapshot, &prefix)?;
             known += count;
+            let count = match query.get("namespace") {
+                "" => count,
+                namespace if resource.namespaced => {
+                    self.count(&snapshot, &resource.key(namespace, ""))?
+                }
+                _ => 0,
+            };
             let root = if resource.group.is_empty() {
                 "api"
             } else {

@@ -17,6 +17,8 @@ const MAX_VERSIONS: usize = 100;
 /// The maximum size of the values in one response. Only a single value may exceed it.
 const MAX_VALUE_BYTES: usize = 4 * 1024 * 1024;
 
+const REDACTED: &str = "(hidden)";
+
 impl Ui {
     pub(super) async fn history(
         &self,
@@ -106,6 +108,7 @@ fn to_json(version: &KeyVersion, parsed: &ParsedKey<'_>) -> Value {
     if version.is_delete {
         return entry;
     }
+    let is_secret = record.key.starts_with(b"/registry/secrets/");
     let object = match parsed.resource {
         Some(resource) => codec::decode(
             &record.value,
@@ -118,9 +121,34 @@ fn to_json(version: &KeyVersion, parsed: &ParsedKey<'_>) -> Value {
     let bytes = codec::decode_opaque(&record.value);
     // A value that is not an object is shown as a string or as base64.
     match (object, std::str::from_utf8(&bytes)) {
+        (Some(mut object), _) if is_secret => {
+            redact(&mut object);
+            entry["object"] = object;
+        }
+        (None, _) if is_secret => entry["text"] = REDACTED.into(),
         (Some(object), _) => entry["object"] = object,
         (None, Ok(text)) => entry["text"] = text.into(),
         (None, Err(_)) => entry["base64"] = BASE64_STANDARD.encode(&bytes).into(),
     }
     entry
+}
+
+/// Removes the values of a Secret, and its annotations, where some tools keep a copy.
+fn redact(secret: &mut Value) {
+    let hide = |map: Option<&mut Value>| {
+        for (_, value) in map
+            .and_then(Value::as_object_mut)
+            .into_iter()
+            .flat_map(|map| map.iter_mut())
+        {
+            *value = REDACTED.into();
+        }
+    };
+    hide(secret.get_mut("data"));
+    hide(secret.get_mut("stringData"));
+    hide(
+        secret
+            .get_mut("metadata")
+            .and_then(|metadata| metadata.get_mut("annotations")),
+    );
 }

@@ -80,7 +80,31 @@ async fn query_members(node: &Node, dialer: &Dialer) -> Value {
         "compacted": view.compact_revision.max(0),
         "version": holdfast_store::internal::version::HOLDFAST_VERSION,
         "members": members,
+        "timeMs": node.wall_ms(),
+        "writes": totals(node, "apiserver_request_duration_seconds"),
+        "syncs": totals(node, "etcd_disk_wal_fsync_duration_seconds"),
     })
+}
+
+/// Returns the count and the sum of a histogram, without reads. The page plots their differences.
+fn totals(node: &Node, histogram: &str) -> Value {
+    let families = node.metrics().registry().gather();
+    let series = families
+        .iter()
+        .filter(|family| family.name() == histogram)
+        .flat_map(|family| family.get_metric());
+    let (mut count, mut seconds) = (0, 0.0);
+    for metric in series {
+        let verb = metric
+            .get_label()
+            .iter()
+            .find(|label| label.name() == "verb");
+        if verb.is_none_or(|verb| ["POST", "PUT", "PATCH", "DELETE"].contains(&verb.value())) {
+            count += metric.get_histogram().get_sample_count();
+            seconds += metric.get_histogram().get_sample_sum();
+        }
+    }
+    json!({ "count": count, "seconds": seconds })
 }
 
 async fn query_member(node: &Node, dialer: &Dialer, member: Member) -> Row {

@@ -8,6 +8,7 @@ mod changes;
 mod counts;
 mod history;
 mod members;
+mod objects;
 
 use std::sync::Arc;
 
@@ -93,7 +94,8 @@ impl UiHandler for Ui {
                 "page.js" => text("text/javascript; charset=utf-8", SCRIPT),
                 "changes" => self.changes(request.resource_set, query, viewer),
                 "members" => json(&self.members().await),
-                "counts" => json(&self.counts(&resource_set, viewer)?),
+                "counts" => json(&self.counts(&resource_set, query, viewer)?),
+                "objects" => json(&self.objects(&resource_set, query).await?),
                 "keys" => json(&self.etcd_keys(query, viewer)?),
                 "history" => json(&self.history(&resource_set, query, viewer).await?),
                 _ => return Ok(None),

@@ -2,13 +2,13 @@
 "use strict";
 
 const MAX_ROWS = 300; // The number of changes that are shown. Older ones are removed.
-const PAGE_SIZE = 100; // The page size of object lists.
+const GRAPH_POINTS = 60; // The number of samples in a graph.
 const CONTEXT_LINES = 3; // Unchanged lines around a change.
 const MAX_DIFF_CELLS = 4_000_000; // The maximum of old lines times new lines for a line-by-line diff.
 const IDLE_TIMEOUT = 25_000; // A stream that is idle for this many milliseconds is considered lost.
 
 const find = (selector) => document.querySelector(selector);
-const state = { key: "", revision: 0, lastRevision: 0, isPaused: false, isLive: false };
+const state = { key: "", revision: 0, lastRevision: 0, isPaused: false, isLive: false, hasLeader: true, resource: null };
 
 function element(tag, properties, ...children) {
   const node = document.createElement(tag);
@@ -88,6 +88,29 @@ function showMembers(data) {
   const alerts = new Set(data.members.flatMap((member) => member.errors ?? []));
   if (data.leader === null) alerts.add("This member has no leader: writes are unavailable, and the data shown may be stale.");
   showAlert([...alerts].join("\n"));
+  state.hasLeader = data.leader !== null;
+  if (state.isLive) setConnectionState("live", "live");
+  showGraphs(data);
+}
+
+const samples = []; // The latest responses of `holdfast/members`, oldest first.
+
+function showGraphs(data) {
+  if (samples.at(-1)?.timeMs === data.timeMs) return;
+  samples.push(data);
+  if (samples.length > GRAPH_POINTS + 1) samples.shift();
+  const plot = (id, unit, valueOf) => {
+    const values = samples.slice(1).map((sample, index) => valueOf(samples[index], sample));
+    const known = values.filter((value) => value >= 0);
+    const peak = Math.max(...known, Number.MIN_VALUE);
+    const points = values.flatMap((value, index) => (value >= 0 ? [`${120 * index / Math.max(values.length - 1, 1)},${31 - 30 * value / peak}`] : []));
+    find(`${id} polyline`).setAttribute("points", points.join(" "));
+    find(`${id} b`).textContent = known.length > 0 ? `${known.at(-1).toFixed(known.at(-1) < 100 ? 1 : 0)} ${unit}` : "\u2013";
+  };
+  const meanMs = (name) => (old, now) => 1000 * (now[name].seconds - old[name].seconds) / (now[name].count - old[name].count);
+  plot("#write-rate", "per second", (old, now) => 1000 * (now.revision - old.revision) / (now.timeMs - old.timeMs));
+  plot("#write-latency", "ms", meanMs("writes"));
+  plot("#sync-latency", "ms", meanMs("syncs"));
 }
 
 function showAlert(message) {
@@ -99,6 +122,7 @@ function showAlert(message) {
 function setConnectionState(text, className) {
   const target = find("#state");
   state.isLive = className === "live";
+  if (state.isLive && !state.hasLeader) [text, className] = ["no leader", "leaderless"];
   target.className = className;
   if (target.textContent !== text) target.textContent = text;
 }
@@ -118,12 +142,11 @@ async function pollMembers() {
 
 // ---- Resources ----
 
-const expanded = new Map(); // By prefix: the limit of an expanded resource's object list.
 let countsAreStale = true;
 
 function showCounts(data) {
   const resources = [...data.kinds, { kind: "etcd keys", apiVersion: "Keys written by etcd clients", prefix: "", count: data.plain }];
-  const present = resources.filter((resource) => resource.count > 0 || expanded.has(resource.prefix));
+  const present = resources.filter((resource) => resource.count > 0 || resource.prefix === state.resource?.prefix);
   const absent = resources.filter((resource) => !present.includes(resource));
   const list = find("#resources .resources");
   const shown = new Map([...list.children].map((item) => [item.dataset.prefix, item]));
@@ -131,10 +154,7 @@ function showCounts(data) {
   const items = present.map((resource) => {
     const item = shown.get(resource.prefix) ?? resourceItem(resource);
     const count = item.querySelector(".number");
-    if (count.textContent !== String(resource.count)) {
-      count.textContent = String(resource.count);
-      if (expanded.has(resource.prefix)) listObjects(resource, item);
-    }
+    count.textContent = String(resource.count);
     return item;
   });
   setListItems(list, items);
@@ -147,52 +167,57 @@ function showCounts(data) {
 function resourceItem(resource) {
   const item = element("li", {});
   item.dataset.prefix = resource.prefix;
-  const button = element("button", { type: "button", title: resource.apiVersion, "aria-expanded": "false" },
+  const button = element("button", { type: "button", title: `${resource.kind} (${resource.apiVersion})`, "aria-pressed": "false" },
     element("span", { class: "kind" }, resource.kind), element("span", { class: "number" }));
   button.addEventListener("click", () => {
-    const isOpen = expanded.delete(resource.prefix);
-    button.setAttribute("aria-expanded", String(!isOpen));
-    if (isOpen) item.querySelector(".objects")?.remove();
-    else {
-      expanded.set(resource.prefix, PAGE_SIZE);
-      listObjects(resource, item);
-    }
+    state.resource = state.resource?.prefix === resource.prefix ? null : resource;
+    document.querySelectorAll("#resources .resources button").forEach((other) => other.setAttribute("aria-pressed", String(other === button && state.resource !== null)));
+    showObjects();
   });
   item.append(button);
   return item;
 }
 
-// Returns the names of the first objects of a resource, and whether there are more.
-async function fetchNames(resource, limit) {
-  if (resource.path === undefined) {
-    const list = await fetchJson(`holdfast/keys?limit=${limit}`);
-    return [list.keys, list.hasMore];
-  }
-  const list = await fetchJson(`${resource.path}?resourceVersion=0&limit=${limit}`, "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1");
-  return [list.items.map(({ metadata }) => displayName(metadata)), Boolean(list.metadata.continue)];
+async function showNamespaces() {
+  const select = find("#namespace");
+  const selected = select.value;
+  const { rows } = await fetchJson("holdfast/objects?prefix=/registry/namespaces/");
+  const names = new Set(["", ...rows.map(({ name }) => name), selected]);
+  setChildren(select, [...names].map((name) => element("option", { value: name }, name || "All namespaces")));
+  select.value = selected;
 }
 
-async function listObjects(resource, item) {
-  const limit = expanded.get(resource.prefix);
-  let entries;
-  try {
-    const [names, hasMore] = await fetchNames(resource, limit);
-    entries = names.map((name) => element("li", {}, element("a", { href: toHash(resource.prefix + name) }, ...breakable(name))));
-    if (hasMore) {
-      const more = element("button", { type: "button" }, "More");
-      more.addEventListener("click", () => {
-        expanded.set(resource.prefix, Math.min(limit + PAGE_SIZE, 10 * PAGE_SIZE));
-        listObjects(resource, item);
-      });
-      entries.push(element("li", {}, limit < 10 * PAGE_SIZE ? more : element("span", { class: "muted" }, "List truncated; use kubectl to see all")));
-    }
-  } catch (error) {
-    entries = [element("li", { class: "error" }, error.message)];
+// ---- Objects ----
+
+// Returns the objects of the selected resource, or else those of all resources, that match the search.
+async function fetchObjects(resource, search) {
+  if (resource?.prefix === "") {
+    const { keys, hasMore } = await fetchJson("holdfast/keys");
+    return { rows: keys.filter((key) => key.includes(search)).map((key) => ({ key, name: key })), hasMore };
   }
-  if (!expanded.has(resource.prefix)) return;
-  let list = item.querySelector(".objects");
-  if (!list) item.append(list = element("ul", { class: "objects" }));
-  setChildren(list, entries);
+  return fetchJson(`holdfast/objects?${new URLSearchParams({ prefix: resource?.prefix ?? "", namespace: find("#namespace").value, search })}`);
+}
+
+let latestObjectsRequest = 0;
+
+async function showObjects() {
+  const [resource, search] = [state.resource, find("#search").value.trim()];
+  const sequence = (latestObjectsRequest += 1);
+  const isHidden = resource === null && search === "";
+  const data = isHidden ? { rows: [] } : await fetchObjects(resource, search).catch((error) => ({ rows: [], error }));
+  if (sequence !== latestObjectsRequest) return;
+  // As in kubectl, columns with a priority are only for wide output.
+  const columns = (data.columns ?? []).map((column, index) => ({ ...column, index })).filter((column) => !column.priority && column.name !== "Name");
+  const headings = [...(resource ? [] : ["Kind"]), "Name", ...columns.map(({ name }) => name)];
+  find("#objects").hidden = isHidden;
+  find("#objects-title").textContent = resource?.kind ?? "Search results";
+  setChildren(find("#objects thead tr"), headings.map((heading) => element("th", { scope: "col" }, heading)));
+  setChildren(find("#objects tbody"), data.rows.map((row) => element("tr", {},
+    resource ? null : element("td", {}, row.kind),
+    element("td", { class: "name" }, element("a", { href: toHash(row.key) }, ...breakable(displayName(row)))),
+    ...columns.map(({ index }) => element("td", {}, String(row.cells?.[index] ?? ""))))));
+  const note = data.hasMore ? "There are more. Search, or choose a namespace." : data.rows.length === 0 ? "No matching objects." : "";
+  find("#objects .empty").textContent = data.error?.message ?? note;
 }
 
 async function pollCounts() {
@@ -201,7 +226,8 @@ async function pollCounts() {
     if (!document.hidden && (countsAreStale || tick % 10 === 0)) {
       countsAreStale = false;
       try {
-        showCounts(await fetchJson("holdfast/counts"));
+        showCounts(await fetchJson(`holdfast/counts?namespace=${encodeURIComponent(find("#namespace").value)}`));
+        await Promise.all([showNamespaces(), showObjects()]);
       } catch {
         countsAreStale = true;
       }
@@ -218,6 +244,7 @@ let pending = [];
 let isInitialLoad = true;
 
 function matches(change) {
+  if (![change.namespace, ""].includes(find("#namespace").value)) return false;
   const text = `${change.type} ${change.kind ?? ""} ${change.namespace ?? ""}/${change.name}`.toLowerCase();
   const words = find("#filter").value.toLowerCase().split(/\s+/).filter((word) => word && word !== "-");
   return words.every((word) => (word.startsWith("-") ? !text.includes(word.slice(1)) : text.includes(word)));
@@ -548,12 +575,6 @@ function versionItem(version, older, isOpen, id, isPageEnd) {
 
 const LAST_APPLIED_ANNOTATION = "kubectl.kubernetes.io/last-applied-configuration";
 
-// Masks secret values. Diffs use the unmasked text.
-function displayText(line) {
-  if (!line.isSecret) return line.text;
-  return ["data", "metadata.annotations"].includes(line.path) ? line.text.replace(/: .*/s, ": (hidden)") : "(hidden)";
-}
-
 // Returns a version as lines of YAML. Each line has the path of the field that it is in.
 function toLines(version) {
   const lines = [];
@@ -568,12 +589,9 @@ function toLines(version) {
     }
     const entries = state.key.startsWith("/registry/") ? version.object?.metadata?.managedFields ?? [] : [];
     lines.push(...yaml(object, "", entries.map((entry) => ({ ...entry, set: entry.fieldsV1 ?? {} }))));
-    // Some tools keep a copy of a Secret in its annotations.
-    if (object?.kind === "Secret") lines.forEach((line) => { line.isSecret = /^(data|stringData|metadata\.annotations)\b/.test(line.path); });
   } else {
     const text = version.text ?? version.base64 ?? "";
-    const isSecret = state.key.startsWith("/registry/secrets/");
-    text.split("\n").forEach((line) => lines.push({ text: line, path: "", isSecret }));
+    text.split("\n").forEach((line) => lines.push({ text: line, path: "" }));
   }
   return lines;
 }
@@ -617,7 +635,7 @@ const managerNames = (lines) => [...new Set(lines.flatMap((line) => line.manager
 
 // Renders a line, with the managers of its field on the right.
 function lineElement(line, className, mark) {
-  const span = element("span", { class: className }, mark + displayText(line));
+  const span = element("span", { class: className }, mark + line.text);
   if (line.managers?.length > 0) {
     span.dataset.managers = managerNames([line]);
     span.title = line.managers.map((entry) => `${entry.manager}: ${entry.operation} ${entry.time ?? ""}`).join("\n");
@@ -639,6 +657,7 @@ function leaf(value) {
 
 // Quotes a string if YAML would parse it as something else.
 function quoted(text) {
+  if (text === "(hidden)") return text; // The server's placeholder for the values of Secrets.
   const isPlain = /^[A-Za-z_./$][^\u0000-\u001f\u007f]*$/.test(text) && !/: |:$| #|\s$/.test(text)
     && !/^(true|false|null|yes|no|on|off|y|n|~|\.nan|[-+]?\.inf)$/i.test(text);
   return isPlain ? text : JSON.stringify(text);
@@ -702,12 +721,18 @@ function hunks(edits) {
     }
     rendered.push(lineElement(edit.line, edit.kind, `${marks[edit.kind]} `));
   });
-  if (rendered.length === 0) rendered.push(element("span", { class: "path" }, "Only hidden fields changed: managedFields or last-applied-configuration."));
+  if (rendered.length === 0) rendered.push(element("span", { class: "path" }, "Only hidden fields changed: the values of a Secret, managedFields or last-applied-configuration."));
   return rendered;
 }
 
 // ---- Startup ----
 
+find("#search").addEventListener("input", showObjects);
+find("#namespace").addEventListener("change", () => {
+  countsAreStale = true;
+  refilter();
+  showObjects();
+});
 find("#filter").addEventListener("input", refilter);
 find("#pause").addEventListener("click", () => {
   state.isPaused = !state.isPaused;

@@ -14,6 +14,7 @@ mod decoding;
 mod deletes;
 mod differential;
 mod discovery;
+mod encryption;
 mod errors;
 mod expensive_requests;
 mod fuzz;

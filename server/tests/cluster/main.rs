@@ -8,6 +8,7 @@ mod data_dirs;
 mod disks;
 mod forged_messages;
 mod kubernetes;
+mod managed;
 mod members;
 mod quorum_loss;
 mod recover;

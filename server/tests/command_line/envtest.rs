@@ -187,6 +187,27 @@ fn controllers_run_only_if_the_variable_is_set() {
 }
 
 #[test]
+fn signals_reach_the_command_and_unused_faults_are_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    for (signal, code) in [("TERM", 143), ("INT", 130), ("HUP", 129)] {
+        let script = format!("kill -{signal} $PPID; exec sleep 600");
+        let mut command = envtest(dir.path());
+        let output = command
+            .env("HOLDFAST_FAULTS", "all")
+            .args(["--", "env", "--default-signal", "sh", "-c", &script])
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("no fault was injected"));
+    }
+    let missing = envtest(dir.path())
+        .args(["--", "/nonexistent"])
+        .output()
+        .unwrap();
+    assert_eq!(missing.status.code(), Some(127));
+}
+
+#[test]
 fn a_failed_command_gets_its_exit_code_and_the_seed() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = envtest(dir.path());

@@ -6,6 +6,7 @@ mod dev;
 mod drop_in;
 mod envtest;
 mod etcd_import;
+mod first_minute;
 mod flags;
 mod migrate;
 mod ports;

@@ -129,9 +129,14 @@ impl<C: DeserializeOwned> Token<C> {
         self.header["alg"].as_str().unwrap_or_default()
     }
 
+    /// Returns whether the `kid` header is that of this key.
+    pub fn names(&self, key: &PublicKey) -> bool {
+        self.header["kid"] == *key.id
+    }
+
     /// Returns whether one of `keys` signed the token. If `kid` matches a key, the others are not tried.
     pub fn is_signed_by(&self, keys: &[PublicKey]) -> bool {
-        let is_named = |key: &PublicKey| self.header["kid"] == *key.id;
+        let is_named = |key: &PublicKey| self.names(key);
         let names_one = keys.iter().any(is_named);
         keys.iter()
             .any(|key| (!names_one || is_named(key)) && key.verifies(self))

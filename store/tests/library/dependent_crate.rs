@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-/// No workspace setting reaches that project: neither `[patch]` nor profiles nor the features of other crates.
+/// No workspace setting reaches that project: not the lock file, `[patch]`, profiles or the features of other crates.
 #[test]
 #[ignore = "builds all dependencies again: make test-long PARTS=library"]
 fn the_failover_example_builds_and_runs_in_a_foreign_project() {
@@ -30,12 +30,6 @@ fn the_failover_example_builds_and_runs_in_a_foreign_project() {
     fs::copy(
         store.join("examples/failover.rs"),
         project.path().join("src/main.rs"),
-    )
-    .unwrap();
-    // The same versions as in the workspace, so that a new release of a dependency cannot break the test.
-    fs::copy(
-        store.join("../Cargo.lock"),
-        project.path().join("Cargo.lock"),
     )
     .unwrap();
 

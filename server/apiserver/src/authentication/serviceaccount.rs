@@ -109,12 +109,13 @@ impl Authenticator {
         if revision == cached.revision {
             return Ok(cached);
         }
-        let private = stored.map(|stored| {
-            PrivateKey::from_pem(&codec::decode_opaque(&stored.encoded))
-                .ok_or_else(error::no_signing_key)
-        });
-        let keys =
-            ServiceAccountKeys::new(private.transpose()?, &service_accounts.others, revision);
+        let pem = stored.map(|stored| codec::decode_opaque(&stored.encoded));
+        let private = pem
+            .as_ref()
+            .map(|pem| PrivateKey::from_pem(pem).ok_or_else(error::no_signing_key));
+        let mut others = PublicKey::parse_all(&pem.unwrap_or_default());
+        others.extend_from_slice(&service_accounts.others);
+        let keys = ServiceAccountKeys::new(private.transpose()?, &others, revision);
         *service_accounts.keys.lock() = keys.clone();
         Ok(keys)
     }
@@ -131,7 +132,13 @@ impl Authenticator {
                 .then_some(keys)
                 .ok_or_else(|| error::no_signing_key().message)
         };
-        let keys = self.lookup_with_barrier(keys).await?;
+        let mut current = self.lookup_with_barrier(keys).await?;
+        if !current.public.iter().any(|key| token.names(key)) {
+            // The key may have been rotated a moment ago.
+            let _ = self.storage.read_barrier_if_leader_known().await;
+            current = keys()?;
+        }
+        let keys = current;
         let claims = self.tokens.verify(token, keys.public.clone()).await;
         let claims = claims.ok_or("the signature of the service account token is not valid")?;
         let mut authenticated = if claims["iss"] == LEGACY_ISSUER {

@@ -10,19 +10,18 @@ use tokio::sync::watch;
 
 use super::endpoint_reconciler::create_or_update;
 use super::graph::PartialObject;
-use super::{autoregister, flowcontrol, garbagecollector, rbac_bootstrap};
+use super::{autoregister, flowcontrol, garbagecollector, rbac_bootstrap, signing_key};
+use crate::meta;
+use crate::options::Host;
 use crate::registry::Registry;
-use crate::storage::keys::SIGNING_KEY;
-use crate::storage::{Txn, codec};
-use crate::{error, meta};
 
 /// One YAML document for each object.
 const MANIFESTS: &str = include_str!("bootstrap.yaml");
 
 /// Creates the missing objects.
-pub(super) async fn run(registry: &Registry) -> Result<(), Status> {
+pub(super) async fn run(registry: &Registry, host: &dyn Host) -> Result<(), Status> {
     registry.storage.read_barrier().await?;
-    ensure_signing_key(registry).await?;
+    signing_key::ensure(registry).await?;
     tokio::try_join!(
         rbac_bootstrap::run(registry),
         flowcontrol::sync(registry),
@@ -51,7 +50,7 @@ pub(super) async fn run(registry: &Registry) -> Result<(), Status> {
         };
         // A member is ready once the Service exists, and controllers read these ConfigMaps when they start.
         if resource.kind == "Service" {
-            ensure_config_maps(registry).await?;
+            ensure_config_maps(registry, &host.client_ca()).await?;
         }
         let namespace = meta::field(&object, "namespace").to_owned();
         if registry
@@ -78,40 +77,9 @@ pub(super) async fn run(registry: &Registry) -> Result<(), Status> {
         .map(drop)
 }
 
-/// Generates the key that signs service account tokens, unless a flag names one.
-async fn ensure_signing_key(registry: &Registry) -> Result<(), Status> {
-    let stored = registry.storage.get(SIGNING_KEY)?;
-    let mut txn = Txn::default();
-    if let Some(stored) = stored {
-        // A key that the flags have retired may be compromised. It must not become valid again after a restart without
-        // them.
-        if registry
-            .authenticator
-            .service_account_keys()?
-            .rejects(&codec::decode_opaque(&stored.encoded))
-        {
-            txn.compare_mod_revision(SIGNING_KEY, stored.revision)
-                .delete(SIGNING_KEY);
-            registry.storage.commit(txn, "").await?;
-        }
-        return Ok(());
-    }
-    if registry.auth_options.signing_key_file.is_some() {
-        return Ok(());
-    }
-    let key = rcgen::KeyPair::generate().map_err(|_| error::no_signing_key())?;
-    txn.compare_mod_revision(SIGNING_KEY, 0).put(
-        SIGNING_KEY,
-        codec::encode_opaque(key.serialize_pem()),
-        0,
-    );
-    // If another member won the race, its key is used.
-    registry.storage.commit(txn, "").await.map(drop)
-}
-
 /// Writes the ConfigMaps `extension-apiserver-authentication` and
 /// `kube-apiserver-legacy-service-account-token-tracking`.
-async fn ensure_config_maps(registry: &Registry) -> Result<(), Status> {
+pub(super) async fn ensure_config_maps(registry: &Registry, client_ca: &str) -> Result<(), Status> {
     let resource = meta::builtin("", "v1", "configmaps");
     let map = |name: &str, data: Value| json!({ "kind": "ConfigMap", "apiVersion": "v1", "metadata": { "name": name }, "data": data });
     let today = &meta::timestamp(registry.storage.now())[..10];
@@ -120,16 +88,12 @@ async fn ensure_config_maps(registry: &Registry) -> Result<(), Status> {
         json!({ "since": today }),
     );
     create_or_update(registry, resource, "kube-system", tracking, &[]).await?;
-    let (client_ca, request_header_ca) = (
-        &registry.options.client_ca,
-        &registry.options.request_header_ca,
-    );
     if client_ca.is_empty() {
         return Ok(());
     }
     let mut data = json!({ "client-ca-file": client_ca });
     if let Some(proxy) = &registry.auth_options.request_header {
-        data["requestheader-client-ca-file"] = json!(request_header_ca);
+        data["requestheader-client-ca-file"] = json!(registry.options.request_header_ca);
         for (name, list) in [
             ("allowed-names", &proxy.allowed_names),
             ("username-headers", &proxy.username_headers),

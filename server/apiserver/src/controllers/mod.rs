@@ -7,6 +7,7 @@
 mod autoregister;
 mod availability;
 pub(crate) mod bootstrap;
+mod client_ca;
 pub(crate) mod clusterroleaggregation;
 pub(crate) mod crd;
 mod deleter;
@@ -18,6 +19,7 @@ pub(crate) mod namespace;
 pub(crate) mod rbac_bootstrap;
 mod remote;
 pub(crate) mod resourcequota;
+pub(crate) mod signing_key;
 pub(crate) mod volumeprotection;
 pub(crate) mod workqueue;
 
@@ -49,6 +51,7 @@ pub(crate) async fn run(registry: &Registry, host: &dyn Host, bootstrap_state: &
     tokio::join!(
         run_whenever_leader(registry, host, bootstrap_state),
         availability::run(registry),
+        client_ca::run(registry, host),
         endpoint_reconciler::advertise(registry)
     );
 }
@@ -77,7 +80,7 @@ async fn run_as_leader(
     host: &dyn Host,
     bootstrap_state: &BootstrapState,
 ) -> Result<(), Status> {
-    bootstrap::run(registry).await?;
+    bootstrap::run(registry, host).await?;
     reconcile_endpoints(registry, host).await;
     bootstrap_state.set_done();
     let (deleter, queue) = Deleter::new(registry);

@@ -75,6 +75,10 @@ impl StorageClient {
         self.backend.revisions(snapshot, key)
     }
 
+    pub(crate) fn is_stale(&self, key: &str) -> Result<bool, Status> {
+        Ok(self.backend.is_stale(&self.snapshot(), key)?)
+    }
+
     pub(crate) fn stored_size(&self, key: &str) -> usize {
         self.backend.stored_size(&self.snapshot(), key)
     }

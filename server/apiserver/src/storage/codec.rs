@@ -30,6 +30,9 @@ use crate::meta;
 /// The prefix of a value that kube-apiserver stored as protobuf.
 const PROTOBUF_MAGIC: &[u8] = b"k8s\0";
 
+/// The prefix of an encrypted value. The provider, a version and the name of the key follow, each with a colon.
+pub(super) const ENCRYPTED_PREFIX: &str = "k8s:enc:";
+
 /// The first field of the stored metadata, if the object has it.
 const MANAGED_FIELDS_KEY: &[u8] = b"\"managedFields\":";
 
@@ -286,10 +289,35 @@ fn warn_once_a_minute(resource: &ApiResource, object: &Value, message: &str) {
     }
 }
 
+/// Returns false for a value whose encryption key is missing.
+pub(crate) fn is_decrypted(encoded: &Encoded) -> bool {
+    !encoded.0.starts_with(ENCRYPTED_PREFIX.as_bytes())
+}
+
+/// Explains why a value is still encrypted, if it is.
+pub(super) fn decryption_error(encoded: &Encoded) -> Option<String> {
+    let rest = encoded.0.strip_prefix(ENCRYPTED_PREFIX.as_bytes())?;
+    let mut parts = rest
+        .split(|byte| *byte == b':')
+        .map(String::from_utf8_lossy);
+    Some(match (parts.next()?, parts.nth(1).unwrap_or_default()) {
+        (provider, _) if provider == "identity" => {
+            "it is not encrypted; add the provider `identity: {}` to --encryption-provider-config"
+                .to_owned()
+        }
+        (provider, name) => format!(
+            "it needs the {provider} key {name:?}, which is missing or wrong in --encryption-provider-config; restore \
+             that file from another member or from a backup"
+        ),
+    })
+}
+
 /// Decodes a stored value without converting it.
 fn decode_stored(encoded: &Encoded, resource: &ApiResource) -> Result<Value, Status> {
     let bytes = &*encoded.0;
-    let value = if bytes.starts_with(PROTOBUF_MAGIC) {
+    let value = if let Some(error) = decryption_error(encoded) {
+        Err(Status::bad_request(error))
+    } else if bytes.starts_with(PROTOBUF_MAGIC) {
         let decoded = serializer::decode::decode(
             MediaType::Protobuf,
             bytes,

@@ -99,6 +99,9 @@ impl StorageClient {
         resource: &ApiResource,
         key: &str,
     ) -> Result<bool, Status> {
+        if self.is_stale(key)? {
+            return Ok(true);
+        }
         if resource.custom.is_none() {
             return Ok(false);
         }

@@ -32,6 +32,12 @@ pub trait Storage: Send + Sync {
     /// Returns the stored size of a key-value pair without reading it, or 0 if the key does not exist.
     fn stored_size(&self, snapshot: &Snapshot, key: &str) -> usize;
 
+    /// Returns whether writing a key's value again would change its stored form, as after the rotation of an encryption
+    /// key.
+    fn is_stale(&self, _snapshot: &Snapshot, _key: &str) -> Result<bool, StorageError> {
+        Ok(false)
+    }
+
     /// Waits until this member has applied every write that was acknowledged before the call.
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), StorageError>>;
 

@@ -3,12 +3,14 @@
 //! - `interface`, `txn`: the trait and its types. `client`: the operations that the rest of the crate uses.
 //! - [`keys`]: the key layout. [`codec`]: the only module that reads or writes stored bytes.
 //! - `list`, `predicate`: filtered lists. `cacher`: shared dispatch of watch events. `reflector`: in-memory mirrors.
+//! - [`encryption`]: encryption at rest.
 //! - `conversion`: CRD conversion webhooks. `lease_manager`: leases for objects with a TTL.
 
 pub(crate) mod cacher;
 pub(crate) mod client;
 pub mod codec;
 pub(crate) mod conversion;
+pub mod encryption;
 pub(crate) mod errors;
 pub(crate) mod interface;
 pub mod keys;

@@ -37,7 +37,8 @@ pub(crate) async fn status(
     let errors = no_leader
         .into_iter()
         .chain(alarms.iter().map(format_alarm))
-        .chain(space.warning());
+        .chain(space.warning())
+        .chain(service.options.warning.borrow().map(str::to_owned));
     let response = StatusResponse {
         header: Some(node.header(view.revision)),
         version: ETCD_VERSION.to_owned(),

@@ -59,6 +59,10 @@ pub struct Options {
     /// Whether the client port has no certificates of its own and uses those of the Kubernetes API. That CA also signs
     /// for kubelets and tenants, so only its administrator certificates grant privileges.
     pub uses_kubernetes_ca: bool,
+    /// A command that saves a snapshot as an administrator. It is suggested to local clients that are denied one.
+    pub snapshot_command: Option<String>,
+    /// A problem that `Status` reports among its errors.
+    pub warning: Receiver<Option<&'static str>>,
 }
 
 /// The state of the gRPC services. There is one per node, shared by all connections.
@@ -398,7 +402,13 @@ impl Service {
             AuthRule::Public | AuthRule::Request => return Ok(()),
         };
         self.node.authorize(&context.ctx, access).await?;
-        context.guard.check_call(rpc)
+        context.guard.check_call(rpc).map_err(|error| match &self.options.snapshot_command {
+            Some(command) if rpc == Rpc::Snapshot && context.peer.ip().is_loopback() => Status::new(
+                error.code(),
+                format!("etcdserver: permission denied: a snapshot contains Secrets, so it needs a certificate. Run: {command}"),
+            ),
+            _ => error,
+        })
     }
 
     /// Validates the request metadata. Returns the client's timeout and token, if present.

@@ -11,13 +11,12 @@ mod screen;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
 use std::time::{Duration, Instant};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use futures_util::future::join_all;
-use holdfast_apiserver::pki::Pki;
 use holdfast_net::dialer::Dialer;
 use holdfast_net::tls::Tls;
 use holdfast_store::internal::version::HOLDFAST_VERSION;
@@ -30,6 +29,8 @@ use self::restart::RestartArgs;
 use self::screen::Screen;
 use crate::cli::format::{Align, table};
 use crate::config::Config;
+use crate::pki::Pki;
+use crate::shell::{self, program};
 use crate::signals::Signals;
 
 /// How often the nodes are polled.
@@ -124,14 +125,12 @@ fn launch(args: &DevArgs) -> Result<ExitCode, BoxError> {
     processes.iter().try_for_each(Process::check_ports)?;
     dir.write_marker()?;
     // Create them before the nodes start. Otherwise each node would create its own.
-    let certificates = Pki::open(
-        &dir.certificates(),
-        &[Config::default().service_cidr.first().into()],
-    )
-    .and_then(|pki| pki.member_settings());
-    let peers = Pki::open_ca(&dir.peer_certificates()).and_then(|pki| pki.member_settings());
-    let dialer = peers
-        .and(certificates)
+    let (api, now) = (Pki::new(dir.certificates()), std::time::SystemTime::now());
+    let dialer = api
+        .ensure_api(&Config::default().api_names(), now)
+        .and_then(|()| api.ensure_local_members(now))
+        .and_then(|()| Pki::new(dir.peer_certificates()).ensure_local_members(now))
+        .map(|()| api.client_settings("admin"))
         .and_then(Tls::open)
         .map(|tls| Dialer::new(Some(tls)))
         .map_err(|error| format!("cannot create certificates: {error}"))?;
@@ -198,7 +197,7 @@ struct Cluster {
 impl Cluster {
     /// Prints what is running and some commands to try.
     fn print_banner(&mut self, args: &DevArgs, is_resumed: bool) {
-        let dir = args.data_dir.display();
+        let dir = shell::path(&args.data_dir);
         let nodes = self.processes.iter();
         let endpoints: Vec<_> = match &self.tls {
             Some(_) => nodes.map(Process::client_url).collect(),
@@ -206,7 +205,7 @@ impl Cluster {
         };
         let mut endpoints = endpoints.join(",");
         if let Some(dir) = &self.tls {
-            let dir = dir.display();
+            let dir = shell::path(dir);
             endpoints.push_str(&format!(
                 " --cacert {dir}/ca.crt --cert {dir}/admin.crt --key {dir}/admin.key"
             ));
@@ -326,10 +325,11 @@ impl Cluster {
 
     /// Returns the command that restarts a node.
     fn restart_command(&self, name: &str) -> String {
-        let mut command = format!("{} dev restart {name}", program());
-        if self.data_dir != Path::new(DEFAULT_DIR) {
-            command.push_str(&format!(" --data-dir {}", self.data_dir.display()));
-        }
+        let mut command = format!(
+            "{} dev restart {name} --data-dir {}",
+            program(),
+            shell::path(&self.data_dir)
+        );
         if self.keyboard.is_enabled() {
             command.push_str(&format!(
                 " (or press {} here)",
@@ -507,12 +507,6 @@ impl Cluster {
             .iter()
             .for_each(|process| process.signal(signal));
     }
-}
-
-/// Returns the name by which this program was invoked.
-fn program() -> String {
-    let program = std::env::args_os().next().unwrap_or_default();
-    program.to_string_lossy().into_owned()
 }
 
 fn stop_failure_message(process: &Process, status: ExitStatus) -> String {

@@ -1,7 +1,7 @@
 //! `holdfast snapshot`: verifies, restores and saves snapshot files, with the flags of etcdutl and etcdctl.
 
 mod restore;
-mod save;
+pub(super) mod save;
 mod status;
 
 use std::io::{self, Write as _};
@@ -95,7 +95,7 @@ impl Progress {
 }
 
 /// Returns a callback that prints notes immediately and progress at intervals.
-fn reporter() -> impl FnMut(backup::Progress<'_>) {
+pub(super) fn reporter() -> impl FnMut(backup::Progress<'_>) {
     let mut progress = Progress::new();
     move |event| match event {
         backup::Progress::Verifying { bytes, total } => progress.report(|| {

@@ -27,8 +27,22 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A message normally holds a 32 KiB blob, but other servers may send larger ones.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
-/// Saves a snapshot of the member. The file is renamed to its final name only when it is complete.
 pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result<(), BackupError> {
+    let version = save(path, endpoint, tls)?;
+    let size = format_bytes(fs::metadata(path)?.len());
+    log(&format!(
+        "saved {endpoint} at {} ({size}, server version {version})",
+        path.display()
+    ));
+    Ok(())
+}
+
+/// Saves a snapshot of the member, and returns its version. The file gets its final name only when it is complete.
+pub(in crate::cli) fn save(
+    path: &Path,
+    endpoint: &str,
+    tls: Option<&Settings>,
+) -> Result<String, BackupError> {
     let dialer = Dialer::new(tls.cloned().map(Tls::open).transpose()?);
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
@@ -58,14 +72,7 @@ pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result
     fs::rename(&part, path)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     File::open(dir.unwrap_or(Path::new(".")))?.sync_all()?;
-    let size = out.metadata()?.len();
-    log(&format!(
-        "saved {} at {} ({}, server version {version})",
-        endpoint,
-        path.display(),
-        format_bytes(size)
-    ));
-    Ok(())
+    Ok(version)
 }
 
 /// Syncs the file and verifies its trailing digest.

@@ -41,7 +41,7 @@ use crate::probe::{Endpoint, EndpointError};
 pub(super) struct StatusArgs {
     #[command(flatten)]
     connect: ConnectArgs,
-    /// Get the member list from the endpoints, then query all members
+    /// Get the member list from the endpoints, then query all members. The default for a member from init or join
     #[arg(long)]
     cluster: bool,
     /// Print one JSON object instead of a table
@@ -89,7 +89,7 @@ async fn query_all(args: &StatusArgs, urls: &[String], dialer: &Dialer) -> Repor
     let endpoint = |url: &String| Endpoint::new(url, dialer, args.timeout);
     let mut endpoints: Vec<Endpoint> = urls.iter().map(endpoint).collect();
     let mut not_started_rows = Vec::new();
-    if args.cluster {
+    if args.cluster || args.connect.local_member().is_some() {
         // If no endpoint returns the member list, their own rows show the errors.
         if let Some(mut members) = list_members(&mut endpoints).await {
             // Members are listed by ID, which is not a useful order for display.

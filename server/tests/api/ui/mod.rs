@@ -155,7 +155,20 @@ fn ui_shows_members_resources_changes_and_object_history() {
 
     // Clicking a kind lists its objects.
     browser.evaluate("[...document.querySelectorAll('#resources button')].find((button) => button.innerText.includes('ConfigMap')).click()");
-    browser.wait_for("document.querySelector('#resources .objects')?.innerText.startsWith('default/brush\\nkube-system/')");
+    browser.wait_for(&has_row("objects", &["default/brush"]));
+    browser.wait_for(&has_row("objects", &["kube-system/"]));
+    browser.wait_for("document.querySelector('#objects thead').innerText.split(/\\s+/).join() === 'Name,Data,Age'");
+
+    // The namespace narrows all lists. Without a kind, the search covers all of them.
+    browser.evaluate("document.querySelector('#namespace').value = 'default'; document.querySelector('#namespace').dispatchEvent(new Event('change'))");
+    browser.wait_for(&format!(
+        "{}.length === 1 && {resources}.includes('ConfigMap 1')",
+        rows("objects")
+    ));
+    browser.evaluate("document.querySelector('#resources [aria-pressed=true]').click()");
+    browser.evaluate("document.querySelector('#search').value = 'KUBER'; document.querySelector('#search').dispatchEvent(new Event('input'))");
+    browser.wait_for(&has_row("objects", &["Service", "default/kubernetes"]));
+    browser.wait_for("document.querySelector('#write-rate b').innerText.endsWith('per second')");
     browser.evaluate("document.querySelector('#filter').value = 'brush'; document.querySelector('#filter').dispatchEvent(new Event('input'))");
     assert_eq!(browser.evaluate(&format!("{}.length", rows("changes"))), 1);
 
@@ -203,6 +216,8 @@ fn ui_shows_all_members_and_marks_unreachable_ones() {
         "members",
         &[names[other], "down", "connection refused"],
     ));
+    cluster.kill(0);
+    browser.wait_for("document.querySelector('#state.leaderless')?.innerText === 'no leader'");
     assert_eq!(browser.errors(), Vec::<String>::new());
 }
 

@@ -24,13 +24,16 @@ pub struct SelfSignedOptions {
 
 /// Atomically writes a file that only its owner can read.
 pub fn write_private_file(path: &Path, text: &str) -> io::Result<()> {
-    let part = path.with_extension("part");
+    // Members may share a directory.
+    let part = path.with_added_extension(format!("{}.part", std::process::id()));
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(true).mode(0o600);
     let mut file = options.open(&part)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(&part, path)
+    fs::rename(&part, path)?;
+    let directory = path.parent().filter(|path| !path.as_os_str().is_empty());
+    fs::File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
 }
 
 impl SelfSignedOptions {

@@ -1,0 +1,221 @@
+//! `holdfast backup` and `holdfast restore`. A backup is a tar archive, encrypted with age.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, BufWriter, IsTerminal as _, Read as _};
+use std::iter;
+use std::path::{self, Path, PathBuf};
+use std::time::SystemTime;
+
+use age::secrecy::SecretString;
+use holdfast_store::internal::backup::restore::{self, Options};
+use serde::{Deserialize, Serialize};
+use tempfile::{NamedTempFile, TempDir};
+
+use super::init::{create, first_member_settings};
+use super::setup::{MemberArgs, Settings};
+use super::{LocalMember, Result, note, print};
+use crate::cli::format::format_bytes;
+use crate::cli::snapshot;
+use crate::managed::files;
+use crate::managed::state::ClusterState;
+
+/// scrypt then needs 256 MiB. By default, age would adapt this to the speed of the machine.
+const WORK_FACTOR: u8 = 18;
+const MAX_WORK_FACTOR: u8 = 22;
+const MIN_PASSPHRASE_LENGTH: usize = 8;
+
+const MANIFEST: &str = "cluster.json";
+const SNAPSHOT: &str = "snapshot.db";
+
+/// All that a cluster needs besides its data.
+#[derive(Serialize, Deserialize)]
+struct Manifest {
+    state: ClusterState,
+    serves_kubernetes: bool,
+    encryption_config: Option<String>,
+    settings: Settings,
+}
+
+/// Save the data, the CAs and the keys of a cluster in one encrypted file
+///
+/// Run it on any member that is up. `holdfast restore` needs only this file and its passphrase.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct BackupArgs {
+    /// The file to write
+    file: PathBuf,
+    #[command(flatten)]
+    passphrase: PassphraseArgs,
+    #[command(flatten)]
+    member: LocalMember,
+}
+
+/// Create a cluster from a backup, and print the command that joins it
+///
+/// Run it on one machine, at any address, and join the others. The CAs are kept, so existing
+/// credentials stay valid. Stop all members of the old cluster first.
+#[derive(Debug, clap::Args)]
+#[command(verbatim_doc_comment)]
+pub(crate) struct RestoreArgs {
+    /// The file that `holdfast backup` wrote
+    file: PathBuf,
+    #[command(flatten)]
+    passphrase: PassphraseArgs,
+    #[command(flatten)]
+    member: MemberArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct PassphraseArgs {
+    /// Read the passphrase from this file [default: $HOLDFAST_PASSPHRASE, or a prompt]
+    #[arg(long)]
+    passphrase_file: Option<PathBuf>,
+}
+
+impl PassphraseArgs {
+    fn read(&self, is_new: bool) -> Result<SecretString> {
+        let passphrase = match (&self.passphrase_file, std::env::var("HOLDFAST_PASSPHRASE")) {
+            (Some(path), _) => {
+                let text = fs::read_to_string(path)
+                    .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+                text.trim_end_matches(['\r', '\n']).to_owned()
+            }
+            (None, Ok(passphrase)) => passphrase,
+            (None, Err(_)) if io::stdin().is_terminal() => {
+                let passphrase = rpassword::prompt_password("Passphrase: ")?;
+                if is_new && passphrase != rpassword::prompt_password("Again: ")? {
+                    return Err("the passphrases differ".into());
+                }
+                passphrase
+            }
+            (None, Err(_)) => {
+                return Err(
+                    "a passphrase is needed; pass --passphrase-file or set HOLDFAST_PASSPHRASE"
+                        .into(),
+                );
+            }
+        };
+        if is_new && passphrase.chars().count() < MIN_PASSPHRASE_LENGTH {
+            return Err(format!(
+                "the passphrase must have at least {MIN_PASSPHRASE_LENGTH} characters"
+            )
+            .into());
+        }
+        Ok(passphrase.into())
+    }
+}
+
+/// Returns the directory of a path. Temporary files go there, because they may be too large for `/tmp`.
+fn parent(path: &Path) -> Result<PathBuf> {
+    Ok(path::absolute(path)?
+        .parent()
+        .ok_or("the path has no directory")?
+        .to_owned())
+}
+
+pub(super) fn backup(args: &BackupArgs) -> Result {
+    let config = args.member.config()?;
+    let layout = config.layout();
+    let mut recipient = age::scrypt::Recipient::new(args.passphrase.read(true)?);
+    recipient.set_work_factor(WORK_FACTOR);
+    let directory = parent(&args.file)?;
+    let unwritable = |error: io::Error| format!("cannot write to {}: {error}", directory.display());
+    let temporary = TempDir::new_in(&directory).map_err(unwritable)?;
+    let snapshot = temporary.path().join(SNAPSHOT);
+    let tls = layout.etcd_pki().client_settings("client");
+    snapshot::save::save(
+        &snapshot,
+        &config.store.advertise_client_urls[0],
+        Some(&tls),
+    )?;
+    // The keys are read after the snapshot, so that they are not older.
+    let manifest = serde_json::to_vec(&Manifest {
+        state: files::load(&layout)?,
+        serves_kubernetes: !config.listen_api_urls.is_empty(),
+        encryption_config: config
+            .encryption_config
+            .as_ref()
+            .map(fs::read_to_string)
+            .transpose()?,
+        settings: config.cluster_settings.iter().cloned().collect(),
+    })?;
+
+    let output = NamedTempFile::new_in(&directory).map_err(unwritable)?;
+    let encryptor = age::Encryptor::with_recipients(iter::once(&recipient as _))?;
+    let write = || {
+        let mut archive =
+            tar::Builder::new(encryptor.wrap_output(BufWriter::new(output.as_file()))?);
+        let mut header = tar::Header::new_gnu();
+        header.set_size(manifest.len() as u64);
+        header.set_mode(0o600);
+        archive.append_data(&mut header, MANIFEST, &manifest[..])?;
+        archive.append_path_with_name(&snapshot, SNAPSHOT)?;
+        archive.into_inner()?.finish()?.into_inner()?.sync_all()
+    };
+    write().map_err(unwritable)?;
+    let size = output.persist(&args.file)?.metadata()?.len();
+    File::open(&directory)?.sync_all()?;
+    print(&format!(
+        "Saved {} ({}). Keep it and its passphrase on another machine.",
+        args.file.display(),
+        format_bytes(size)
+    ))
+}
+
+pub(super) fn restore(args: &RestoreArgs) -> Result {
+    let member = args.member.check(None)?;
+    let file = File::open(&args.file)
+        .map_err(|error| format!("cannot open {}: {error}", args.file.display()))?;
+    let decryptor = age::Decryptor::new_buffered(BufReader::new(file)).map_err(|_| {
+        format!(
+            "{} is not from `holdfast backup`; for a snapshot, use `holdfast snapshot restore`",
+            args.file.display()
+        )
+    })?;
+    let mut identity = age::scrypt::Identity::new(args.passphrase.read(false)?);
+    identity.set_max_work_factor(MAX_WORK_FACTOR);
+    let decrypted = decryptor
+        .decrypt(iter::once(&identity as _))
+        .map_err(|_| "the passphrase is wrong, or the backup is damaged")?;
+    note("Decrypting the backup.");
+    let directory = parent(&member.layout.data_dir)?;
+    fs::create_dir_all(&directory)?;
+    let mut snapshot = NamedTempFile::new_in(&directory)?;
+    let mut manifest = Vec::new();
+    let extract = || {
+        for entry in tar::Archive::new(decrypted).entries()? {
+            let mut entry = entry?;
+            match entry.path()?.to_str() {
+                Some(MANIFEST) => drop(entry.read_to_end(&mut manifest)?),
+                Some(SNAPSHOT) => drop(io::copy(&mut entry, &mut snapshot)?),
+                _ => return Err(io::Error::other("it has an unknown file")),
+            }
+        }
+        Ok(serde_json::from_slice::<Manifest>(&manifest)?)
+    };
+    let mut manifest = { extract }()
+        .map_err(|error| format!("cannot extract the backup, which may be damaged: {error}"))?;
+
+    let settings = first_member_settings(&member, manifest.settings, manifest.serves_kubernetes);
+    let options = Options {
+        skips_hash_check: false,
+        bump_revision: None,
+    };
+    restore::restore(
+        snapshot.path(),
+        &member.config(&settings)?.store,
+        options,
+        &mut snapshot::reporter(),
+    )?;
+    drop(snapshot);
+    manifest.state.members.clear();
+    manifest.state.tokens.clear();
+    manifest.state.advance(SystemTime::now());
+    create(
+        &args.member,
+        &member,
+        &settings,
+        manifest.state,
+        manifest.encryption_config.as_deref(),
+    )
+}

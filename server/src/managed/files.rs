@@ -1,0 +1,83 @@
+//! The files that a member derives from the [`ClusterState`]. All functions block.
+
+use std::time::SystemTime;
+use std::{fs, io};
+
+use holdfast_net::url::parse_host_port;
+
+use super::state::ClusterState;
+use crate::config::Config;
+use crate::config::layout::Layout;
+use crate::pki::kubeconfig::KUBECONFIG;
+use crate::pki::write_if_changed;
+use crate::shell;
+
+/// Reads the member's copy of the state.
+pub(crate) fn load(layout: &Layout) -> io::Result<ClusterState> {
+    let path = layout.state_file();
+    let state = fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?));
+    state.map_err(|error| {
+        let advice = match error.kind() {
+            io::ErrorKind::PermissionDenied => "run this as root, or as the user of the node",
+            _ => "copy that file from another member, or use `holdfast restore`",
+        };
+        io::Error::new(
+            error.kind(),
+            format!("cannot read {}: {error}; {advice}", path.display()),
+        )
+    })
+}
+
+/// Saves the state, and brings the certificates, the kubeconfig and the settings for etcdctl up to date.
+/// `client_urls` are those of the other members.
+pub(crate) fn write(
+    config: &Config,
+    state: &ClusterState,
+    client_urls: &[String],
+) -> io::Result<()> {
+    let (layout, now) = (config.layout(), SystemTime::now());
+    write_if_changed(&layout.state_file(), &state.to_json())?;
+    let (api, etcd) = (layout.api_pki(), layout.etcd_pki());
+    api.install(&state.api_ca.current, &state.api_ca.previous)?;
+    api.ensure_api(&config.api_names(), now)?;
+    etcd.install(&state.etcd_ca.current, &state.etcd_ca.previous)?;
+    // Peers are identified by these names, so the certificate must not have shared ones such as a load balancer's.
+    let store = &config.store;
+    let urls = store
+        .advertise_client_urls
+        .iter()
+        .chain(&store.initial_advertise_peer_urls);
+    let hosts = urls.filter_map(|url| Some(parse_host_port(url).ok()?.0.to_owned()));
+    etcd.ensure_member(&hosts.collect::<Vec<_>>(), now)?;
+    etcd.ensure_admin("client", "root", now)?;
+
+    if !config.listen_api_urls.is_empty() {
+        let own = config.join_url();
+        let others = state
+            .members
+            .iter()
+            .filter(|(name, _)| **name != store.name);
+        let others = others.map(|(name, member)| (name.as_str(), member.api_url.as_str()));
+        let servers: Vec<_> = [(store.name.as_str(), own.as_str())]
+            .into_iter()
+            .chain(others)
+            .collect();
+        write_if_changed(
+            &layout.data_dir.join(KUBECONFIG),
+            &api.kubeconfig(&servers)?,
+        )?;
+    }
+    let client = etcd.identity("client");
+    let settings = format!(
+        "export ETCDCTL_ENDPOINTS={}\nexport ETCDCTL_CACERT={}\nexport ETCDCTL_CERT={}\nexport ETCDCTL_KEY={}\n",
+        shell::quote(
+            &[&store.advertise_client_urls[..], client_urls]
+                .concat()
+                .join(",")
+        ),
+        shell::path(&etcd.ca_file()),
+        shell::path(&client.certificate),
+        shell::path(&client.key),
+    );
+    write_if_changed(&layout.etcdctl_file(), &settings)
+}

@@ -1,0 +1,231 @@
+//! Keeps a member's copy of the [`ClusterState`] and the stored one in step, and promotes the member once it has caught
+//! up.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use holdfast_apiserver::storage::codec::Encoded;
+use holdfast_apiserver::storage::{Compare, Op, RangeRequest, Storage, StorageError, Txn};
+use holdfast_store::internal::bootstrap::MemberHandle;
+use holdfast_store::internal::membership;
+use holdfast_store::internal::raft::node::RequestContext;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::files;
+use super::protocol::Failure;
+use super::state::{ClusterState, MemberRecord};
+use crate::config::Config;
+use crate::kube_storage::NodeStorage;
+
+/// It is outside `/registry/`, which a kube-apiserver may use on a member that serves no Kubernetes API itself.
+const KEY: &[u8] = b"/holdfast/cluster";
+
+const INTERVAL: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
+const MAX_UPDATE_ATTEMPTS: usize = 16;
+
+pub(crate) struct Manager {
+    pub(super) config: Arc<Config>,
+    pub(super) member: MemberHandle,
+    storage: NodeStorage,
+    /// Called after the files have been written.
+    on_write: Box<dyn Fn() + Send + Sync>,
+    /// Held while the files are written.
+    local: Mutex<Local>,
+}
+
+/// What the files were last derived from.
+struct Local {
+    state: ClusterState,
+    client_urls: Vec<String>,
+    written_at: Instant,
+}
+
+impl Manager {
+    pub(crate) fn new(
+        config: Config,
+        member: MemberHandle,
+        state: ClusterState,
+        on_write: Box<dyn Fn() + Send + Sync>,
+    ) -> Self {
+        Self {
+            storage: NodeStorage::new(member.node.clone(), &config),
+            config: Arc::new(config),
+            member,
+            on_write,
+            local: Mutex::new(Local {
+                state,
+                client_urls: Vec::new(),
+                written_at: Instant::now(),
+            }),
+        }
+    }
+
+    pub(super) fn context(&self) -> RequestContext {
+        RequestContext::new(self.config.store.request_timeout)
+    }
+
+    /// Returns the newer of the two copies, the revision of the stored one, and whether that is up to date.
+    async fn read(&self) -> Result<(ClusterState, i64, bool), StorageError> {
+        let local = self.local.lock().await.state.clone();
+        let request = RangeRequest {
+            key: Bytes::from_static(KEY),
+            ..RangeRequest::default()
+        };
+        let record = self
+            .storage
+            .range(&self.storage.snapshot(), &request)?
+            .records
+            .next();
+        let revision = record.as_ref().map_or(0, |record| record.mod_revision);
+        let stored = record.and_then(|record| local.unseal(&record.value.into_storage()));
+        Ok(match stored {
+            Some(stored) if stored.generation >= local.generation => (stored, revision, true),
+            _ => (local, revision, false),
+        })
+    }
+
+    /// Returns the state, without contacting other members.
+    pub(super) async fn state(&self) -> Result<ClusterState, Failure> {
+        Ok(self.read().await?.0)
+    }
+
+    /// Returns the state, including all acknowledged changes.
+    pub(super) async fn latest(&self) -> Result<ClusterState, Failure> {
+        self.storage
+            .read_barrier()
+            .await
+            .map_err(|_| Failure::no_quorum())?;
+        self.state().await
+    }
+
+    /// Changes the state with a compare-and-swap loop, and updates this member's files.
+    pub(super) async fn update<T>(
+        &self,
+        change: impl Fn(&mut ClusterState) -> Result<T, String>,
+    ) -> Result<T, Failure> {
+        for _ in 0..MAX_UPDATE_ATTEMPTS {
+            self.storage
+                .read_barrier()
+                .await
+                .map_err(|_| Failure::no_quorum())?;
+            let (old, revision, is_stored) = self.read().await?;
+            let mut state = old.clone();
+            let output = change(&mut state).map_err(Failure::conflict)?;
+            if is_stored && state == old {
+                return Ok(output);
+            }
+            state.advance(SystemTime::now());
+            let txn = Txn {
+                compares: vec![Compare::ModRevision(Bytes::from_static(KEY), revision)],
+                ops: vec![Op::Put {
+                    key: Bytes::from_static(KEY),
+                    value: Encoded::from_storage(state.seal().into()),
+                    lease: 0,
+                }],
+            };
+            if self
+                .storage
+                .txn(txn, "holdfast".to_owned())
+                .await?
+                .is_some()
+            {
+                self.write_files(state).await?;
+                return Ok(output);
+            }
+        }
+        Err(Failure::unavailable(
+            "the cluster state keeps changing; try again",
+        ))
+    }
+
+    /// Writes the files, if anything that they depend on has changed or certificates may be due.
+    async fn write_files(&self, state: ClusterState) -> Result<(), Failure> {
+        let others = self
+            .member
+            .members()
+            .into_iter()
+            .filter(|member| member.id != self.member.own.id);
+        let client_urls: Vec<_> = others.flat_map(|member| member.client_urls).collect();
+        let mut local = self.local.lock().await;
+        let is_current =
+            (state.generation, &client_urls) == (local.state.generation, &local.client_urls);
+        if state.generation < local.state.generation
+            || is_current && local.written_at.elapsed() < RENEWAL_INTERVAL
+        {
+            return Ok(());
+        }
+        let config = self.config.clone();
+        let written = tokio::task::spawn_blocking(move || {
+            files::write(&config, &state, &client_urls).map(|()| Local {
+                state,
+                client_urls,
+                written_at: Instant::now(),
+            })
+        });
+        let written = written.await.map_err(std::io::Error::other).flatten();
+        *local = written.map_err(|error| {
+            Failure::unavailable(format!("cannot write the certificates: {error}"))
+        })?;
+        (self.on_write)();
+        Ok(())
+    }
+
+    /// Never returns.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            match self.reconcile().await {
+                Ok(()) => tokio::time::sleep(INTERVAL).await,
+                Err(failure) => {
+                    tracing::warn!(
+                        error = failure.message,
+                        "cannot update the cluster state; will retry"
+                    );
+                    tokio::time::sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    async fn reconcile(&self) -> Result<(), Failure> {
+        let (state, _, is_stored) = self.read().await?;
+        self.write_files(state.clone()).await?;
+        let status = self.member.node.status();
+        if !status.has_leader {
+            return Ok(());
+        }
+        if status.is_learner {
+            // This fails until the member has caught up.
+            if status.applied_index >= status.committed_index
+                && membership::promote(&self.member, &self.context(), status.member_id)
+                    .await
+                    .is_ok()
+            {
+                tracing::info!("caught up with the leader, and was promoted to a voting member");
+            }
+            return Ok(());
+        }
+        let own = MemberRecord {
+            api_url: self.config.join_url(),
+            ca: state.ca_fingerprint(),
+        };
+        let report = |state: &mut ClusterState| {
+            let members = self.member.members();
+            state
+                .members
+                .retain(|name, _| members.iter().any(|member| member.name == *name));
+            state
+                .members
+                .insert(self.config.store.name.clone(), own.clone());
+            Ok(())
+        };
+        let mut reported = state.clone();
+        if !is_stored || report(&mut reported).is_ok() && reported != state {
+            self.update(report).await?;
+        }
+        Ok(())
+    }
+}
