@@ -54,6 +54,9 @@ pub(crate) struct PeerClientConfig {
     pub timeout: Duration,
 }
 
+/// The purpose of the link that all small RPCs to a member share.
+const CONTROL: &str = "control";
+
 struct Shared {
     config: PeerClientConfig,
     addresses: Arc<PeerAddresses>,
@@ -176,9 +179,12 @@ impl Transport for GrpcTransport {
 
     fn control(&self, to: u64) -> Arc<dyn Peer> {
         let mut controls = self.controls.lock();
+        if controls.get(&to).is_some_and(|link| link.has_ended()) {
+            controls.remove(&to);
+        }
         let link = controls
             .entry(to)
-            .or_insert_with(|| self.new_connection(to, "control"));
+            .or_insert_with(|| self.new_connection(to, CONTROL));
         link.clone()
     }
 
@@ -219,6 +225,12 @@ impl<T> Stream for OutgoingStream<T> {
 }
 
 impl PeerConnection {
+    fn has_ended(&self) -> bool {
+        self.connection
+            .get()
+            .is_some_and(|connection| connection.has_changed().is_err())
+    }
+
     /// Returns a client once the connection is established.
     fn client(&self) -> impl Future<Output = Result<Client, PeerError>> + Send + use<> {
         let to = self.to;
@@ -449,6 +461,15 @@ async fn maintain_connection(
                 }
                 sender.send_replace(None);
                 down_since = Instant::now();
+            }
+            // Control links are cached, so nothing would drop this one. If Raft still needs it, it gets a new one.
+            Err(_) if purpose == CONTROL && shared.addresses.is_removed(to) => {
+                tokio::time::sleep(backoff).await;
+                tracing::info!(
+                    peer = format!("{to:x}"),
+                    "stopped connecting to a removed member"
+                );
+                return;
             }
             Err(error) => {
                 if !has_warned && down_since.elapsed() >= WARNING_DELAY {
