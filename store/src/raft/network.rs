@@ -159,7 +159,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             });
             let opened = peer_client.append(Box::pin(requests));
             let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
-            let responses = match R::timeout(timeout, opened).await.map_err(|_| timed_out())? {
+            // Without the box, Rust 1.91 cannot prove that this future is `Send`.
+            let opened: BoxFuture<'_, _> = Box::pin(R::timeout(timeout, opened));
+            let responses = match opened.await.map_err(|_| timed_out())? {
                 Ok(responses) => responses,
                 Err(error) => {
                     connectivity.replication_failed(to);
