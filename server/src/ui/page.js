@@ -30,9 +30,9 @@ async function fetchJson(path, accept = "application/json") {
   return body;
 }
 
-// Allows line breaks after dots and slashes, because names may be long.
+// Allows line breaks after punctuation and between the words of a kind, because names may be long.
 function breakable(text) {
-  return text.split(/(?<=[./])/).flatMap((part, index) => (index === 0 ? [part] : [element("wbr"), part]));
+  return text.split(/(?<=[./:])|(?<=[a-z])(?=[A-Z])/).flatMap((part, index) => (index === 0 ? [part] : [element("wbr"), part]));
 }
 
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
@@ -263,7 +263,7 @@ function changeRow(change) {
   const row = element("tr", {},
     timeElement("td", change.time),
     element("td", { class: `nowrap ${change.type in TYPE_LABELS ? change.type : ""}` }, TYPE_LABELS[change.type] ?? change.type),
-    element("td", { title: change.apiVersion ?? "" }, change.kind ?? "key"),
+    element("td", { title: change.apiVersion ?? "" }, ...breakable(change.kind ?? "key")),
     element("td", {}, element("a", { href: toHash(change.key, change.revision) }, ...breakable(displayName(change)))),
     element("td", { class: "number" }, String(change.revision)));
   row.dataset.key = change.key;

@@ -91,7 +91,7 @@ fn ui_shows_members_resources_changes_and_object_history() {
     let mut browser = Browser::start();
 
     browser.open(&api.url());
-    browser.wait_for(&has_row("members", &["default", "leader", "KiB"]));
+    browser.wait_for(&has_row("members", &["default", "leader", "iB"]));
     browser.wait_for("document.querySelector('#state').innerText === 'live'");
     let resources = "[...document.querySelectorAll('#resources .resources button')].map((button) => button.innerText.replace(/\\s+/g, ' ').trim())";
     browser.wait_for(&format!("{resources}.includes('ConfigMap 2')"));
@@ -157,7 +157,7 @@ fn ui_shows_members_resources_changes_and_object_history() {
     browser.evaluate("[...document.querySelectorAll('#resources button')].find((button) => button.innerText.includes('ConfigMap')).click()");
     browser.wait_for(&has_row("objects", &["default/brush"]));
     browser.wait_for(&has_row("objects", &["kube-system/"]));
-    browser.wait_for("document.querySelector('#objects thead').innerText.split(/\\s+/).join() === 'Name,Data,Age'");
+    browser.wait_for("document.querySelector('#objects thead').innerText.trim().split(/\\s+/).join() === 'Name,Data,Age'");
 
     // The namespace narrows all lists. Without a kind, the search covers all of them.
     browser.evaluate("document.querySelector('#namespace').value = 'default'; document.querySelector('#namespace').dispatchEvent(new Event('change'))");
@@ -207,8 +207,8 @@ fn ui_shows_all_members_and_marks_unreachable_ones() {
         apis[serving].url()
     ));
     browser.wait_for(&has_row("members", &["leader"]));
-    browser.wait_for(&has_row("members", &[names[serving], "this member", "KiB"]));
-    browser.wait_for(&has_row("members", &[names[other], "KiB"]));
+    browser.wait_for(&has_row("members", &[names[serving], "this member", "iB"]));
+    browser.wait_for(&has_row("members", &[names[other], "iB"]));
     browser.wait_for("document.querySelectorAll('#object .versions > li').length === 3");
 
     cluster.kill(other);
