@@ -218,7 +218,7 @@ install_clients() {
 
 # What installs, runs and monitors the packages. Prometheus is only unpacked, because its package would start a service.
 install_deploy() {
-  packages systemd-analyze:systemd containerd crun curl python3 ip:iproute2 pkill:procps setpriv:util-linux
+  packages systemd-analyze:systemd containerd curl python3 ip:iproute2 pkill:procps setpriv:util-linux
   unpack() { (cd "$out" && apt-get download -qq prometheus && dpkg -x ./*.deb .deb && mv .deb/usr/bin/prometheus . && rm -r ./*.deb .deb); }
   cached prometheus debian unpack
 }

@@ -10,10 +10,10 @@ here=$(realpath "$(dirname "$0")")
 prometheus=${HOLDFAST_CACHE:-$HOME/.cache/holdfast}/tools/bin/prometheus
 
 step() { echo "--- $*"; }
-# await COMMAND.. retries for up to two minutes.
+# await COMMAND.. retries for up to a minute.
 await() {
-  for _ in $(seq 240); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done
-  tail -n 20 /run/*.log >&2
+  for _ in $(seq 120); do "$@" >/dev/null 2>&1 && return; sleep 0.5; done
+  tail -n 5 /run/*.log >&2
   "$@"
 }
 
@@ -56,7 +56,7 @@ containerd --root /run/containerd-root >/run/containerd.log 2>&1 &
 await ctr version
 ctr images import "$packages"/holdfast-*.oci.tar >/dev/null
 image=$(sed -n 's/ *image: //p' /usr/share/holdfast/etcd-pod.yaml)
-ctr run --rm --net-host --cgroup '' --runc-binary crun "$image" n3 holdfast $join $(member 3) </dev/null >/run/n3.log 2>&1 &
+ctr run --rm --net-host --cgroup '' "$image" n3 holdfast $join $(member 3) </dev/null >/run/n3.log 2>&1 &
 await grep -q "promoted to a voting member" /run/n3.log
 holdfast status
 export KUBECONFIG=/var/lib/holdfast/admin.kubeconfig

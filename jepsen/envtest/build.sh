@@ -25,8 +25,8 @@ compile() {
 
 fetch $controller_runtime controller-runtime
 compile controller-runtime pkg/{builder,cache,client,controller,controller/controllerutil,envtest,manager,webhook}
-cp "$here/startup.go" controller-runtime/tools/startup.go
-go -C controller-runtime build -trimpath -o ../startup tools/startup.go
+cp "$here/startup.go" controller-runtime/examples/
+go -C controller-runtime build -trimpath -o ../startup examples/startup.go
 
 fetch $jobset jobset
 compile jobset test/integration/{controller,webhook}

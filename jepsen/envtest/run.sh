@@ -7,11 +7,13 @@ set -euo pipefail
 export KUBEBUILDER_ASSETS=$(realpath "$1")
 suites=${HOLDFAST_CACHE:-$HOME/.cache/holdfast}/tools/bin/envtest-suites
 logs=$(mktemp -d)
+# This spec of JobSet also fails with the real kube-apiserver.
+skip="ElasticJobSet feature gate is disabled.*rejects updates to parallelism"
 status=0
 for suite in $(cd "$suites" && find . -name suite.test -printf '%h\n' | cut -c3- | sort | grep -E "${2:-.}"); do
   log=$logs/${suite//\//-}.log
   SECONDS=0
-  if (cd "$suites/$suite" && ./suite.test -test.timeout=20m -ginkgo.no-color) >"$log" 2>&1; then
+  if (cd "$suites/$suite" && ./suite.test -test.timeout=20m -ginkgo.no-color -ginkgo.skip="$skip") >"$log" 2>&1; then
     result=passed
   else
     result="FAILED, see $log" status=1
