@@ -32,10 +32,8 @@ const USAGE_EXIT_CODE: u8 = 2;
 const ABOUT: &str =
     "Holdfast is a Raft-replicated store that serves etcd's v3 API and the Kubernetes API.";
 
-const EXAMPLES: &str = "\
-Without a command, it runs a node: the member that init or join created, or else one in ./default.etcd.
-  holdfast dev     three nodes on this machine
-  holdfast init    the first member of a secure cluster";
+const WITHOUT_COMMAND: &str = "\
+Without a command, it runs a node: the one from init or join, or else one in ./default.etcd.";
 
 const AFTER_SHORT_HELP: &str = "For all flags of the node, which include etcd's: holdfast --help";
 
@@ -135,7 +133,7 @@ fn command(environment: &Environment) -> clap::Command {
     command
         .bin_name("holdfast")
         .no_binary_name(true)
-        .about(format!("{ABOUT}\n{EXAMPLES}"))
+        .about(format!("{ABOUT}\n{WITHOUT_COMMAND}"))
         .long_about(None)
         .after_help(AFTER_SHORT_HELP)
         .after_long_help(AFTER_HELP)

@@ -39,6 +39,12 @@ impl Layout {
         self.data_dir.join("holdfast.yaml")
     }
 
+    /// This file is created first, and becomes the config file in the end. While it exists, no member has run in the
+    /// directory.
+    pub(crate) fn unfinished_config_file(&self) -> PathBuf {
+        self.data_dir.join("holdfast.yaml.unfinished")
+    }
+
     /// The certificates of the Kubernetes API, and of the join endpoint.
     pub(crate) fn api_pki(&self) -> Pki {
         Pki::new(self.data_dir.join("pki"))

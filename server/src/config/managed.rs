@@ -59,9 +59,14 @@ pub(super) fn read_data_dir(values: &mut Values) -> Result<(), ConfigError> {
     if layout.is_initialized() {
         set_default(values, "data-dir", &layout.data_dir)?;
         values.fill_from(Values::from_file(&layout.config_file())?);
+    } else if layout.unfinished_config_file().exists() {
+        return Err(ConfigError::Invalid(format!(
+            "`holdfast init`, `join` or `restore` has not finished in {}; run it again",
+            layout.data_dir.display()
+        )));
     } else if layout.state_file().exists() && !values.is_set("managed") {
         return Err(ConfigError::Invalid(format!(
-            "{} is missing. If `holdfast init` or `holdfast join` was interrupted, run it again",
+            "{} is missing. Put it back, or replace this member with `holdfast join --replace`",
             layout.config_file().display()
         )));
     }

@@ -29,12 +29,7 @@ pub(crate) fn load(layout: &Layout) -> io::Result<ClusterState> {
 }
 
 /// Saves the state, and brings the certificates, the kubeconfig and the settings for etcdctl up to date.
-/// `client_urls` are those of the other members.
-pub(crate) fn write(
-    config: &Config,
-    state: &ClusterState,
-    client_urls: &[String],
-) -> io::Result<()> {
+pub(crate) fn write(config: &Config, state: &ClusterState) -> io::Result<()> {
     let (layout, now) = (config.layout(), SystemTime::now());
     write_if_changed(&layout.state_file(), &state.to_json())?;
     let (api, etcd) = (layout.api_pki(), layout.etcd_pki());
@@ -70,10 +65,12 @@ pub(crate) fn write(
     let client = etcd.identity("client");
     let settings = format!(
         "export ETCDCTL_ENDPOINTS={}\nexport ETCDCTL_CACERT={}\nexport ETCDCTL_CERT={}\nexport ETCDCTL_KEY={}\n",
+        // Only this member, because `etcdctl snapshot save` rejects a list.
         shell::quote(
-            &[&store.advertise_client_urls[..], client_urls]
-                .concat()
-                .join(",")
+            store
+                .advertise_client_urls
+                .first()
+                .map_or("", String::as_str)
         ),
         shell::path(&etcd.ca_file()),
         shell::path(&client.certificate),

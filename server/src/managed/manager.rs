@@ -40,7 +40,6 @@ pub(crate) struct Manager {
 /// What the files were last derived from.
 struct Local {
     state: ClusterState,
-    client_urls: Vec<String>,
     written_at: Instant,
 }
 
@@ -58,7 +57,6 @@ impl Manager {
             on_write,
             local: Mutex::new(Local {
                 state,
-                client_urls: Vec::new(),
                 written_at: Instant::now(),
             }),
         }
@@ -142,17 +140,10 @@ impl Manager {
         ))
     }
 
-    /// Writes the files, if anything that they depend on has changed or certificates may be due.
+    /// Writes the files, if the state has changed or certificates may be due.
     async fn write_files(&self, state: ClusterState) -> Result<(), Failure> {
-        let others = self
-            .member
-            .members()
-            .into_iter()
-            .filter(|member| member.id != self.member.own.id);
-        let client_urls: Vec<_> = others.flat_map(|member| member.client_urls).collect();
         let mut local = self.local.lock().await;
-        let is_current =
-            (state.generation, &client_urls) == (local.state.generation, &local.client_urls);
+        let is_current = state.generation == local.state.generation;
         if state.generation < local.state.generation
             || is_current && local.written_at.elapsed() < RENEWAL_INTERVAL
         {
@@ -160,9 +151,8 @@ impl Manager {
         }
         let config = self.config.clone();
         let written = tokio::task::spawn_blocking(move || {
-            files::write(&config, &state, &client_urls).map(|()| Local {
+            files::write(&config, &state).map(|()| Local {
                 state,
-                client_urls,
                 written_at: Instant::now(),
             })
         });

@@ -49,6 +49,8 @@ pub(crate) enum Request {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Joined {
     pub(crate) state: ClusterState,
+    /// Whether the member that the request wanted to replace existed.
+    pub(crate) has_replaced: bool,
     pub(crate) serves_kubernetes: bool,
     pub(crate) encryption_config: Option<String>,
     /// The entries for its config file that depend on the cluster.

@@ -239,6 +239,7 @@ impl ClusterApi {
         if let Some(replace) = replace {
             obsolete.extend(find_replaced(&members, replace).await?);
         }
+        let has_replaced = !obsolete.is_empty();
         let mut is_added = false;
         for member in &members {
             let is_same_url = has_url(member, peer_url);
@@ -287,6 +288,7 @@ impl ClusterApi {
         settings.insert("initial-cluster-state".to_owned(), "existing".to_owned());
         Ok(Joined {
             state: manager.state().await?,
+            has_replaced,
             serves_kubernetes: self.kubernetes.is_some(),
             encryption_config,
             settings,
@@ -311,7 +313,7 @@ impl ClusterApi {
             }
             MembershipError::Unhealthy | MembershipError::NotEnoughStarted => Failure::new(
                 Failure::BUSY,
-                "waiting for all members to be connected; if one is dead, add `--replace NAME`",
+                "waiting until all members have been connected for a few seconds; if this lasts, see `holdfast status` on one",
             ),
             MembershipError::InvalidPeerUrls => {
                 Failure::new(StatusCode::BAD_REQUEST, error.to_string())

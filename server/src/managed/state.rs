@@ -20,6 +20,8 @@ pub(crate) struct TrustRoot {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TokenRecord {
     secret_digest: String,
+    /// The fingerprint of the CA that was current when the token was created.
+    ca: String,
     /// A Unix timestamp.
     pub(crate) expires: i64,
 }
@@ -87,6 +89,7 @@ impl ClusterState {
         let token = Token::generate(self.ca_fingerprint());
         let record = TokenRecord {
             secret_digest: sha256(token.secret.as_bytes()),
+            ca: token.ca_fingerprint.clone(),
             expires: now.saturating_add_unsigned(ttl.as_secs()),
         };
         self.tokens.insert(token.id.clone(), record);
@@ -128,7 +131,7 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Stops trusting the old CAs, provided that all `members` have certificates from the new ones.
+    /// Stops trusting the old CAs and their tokens, provided that all `members` have certificates from the new ones.
     pub(crate) fn finish_rotation(&mut self, members: &[String]) -> Result<(), String> {
         if !self.is_rotating() {
             return Err(
@@ -147,6 +150,7 @@ impl ClusterState {
             root.previous.clear();
             root.current.cross_certificate.clear();
         }
+        self.tokens.retain(|_, record| record.ca == ca);
         Ok(())
     }
 

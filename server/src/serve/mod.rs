@@ -198,7 +198,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     resolve_port_zero(&mut config.store.advertise_client_urls, &sockets[CLIENTS]);
     let cluster_state = config.is_managed.then(|| {
         let state = managed::files::load(&config.layout())?;
-        managed::files::write(&config, &state, &[]).map(|()| state)
+        managed::files::write(&config, &state).map(|()| state)
     });
     let cluster_state = cluster_state.transpose().map_err(StartError::Managed)?;
     let client_tls = certificates::open(config.client_tls.clone())?;

@@ -70,7 +70,7 @@ enum Rotated {
     SigningKey,
 }
 
-fn call<T: DeserializeOwned>(config: &Config, request: &Request) -> Result<T> {
+pub(super) fn call<T: DeserializeOwned>(config: &Config, request: &Request) -> Result<T> {
     let call = async {
         Client::admin(&config.join_url(), &config.layout())?
             .call(request)

@@ -8,15 +8,17 @@ use std::time::SystemTime;
 
 use age::secrecy::SecretString;
 use holdfast_store::internal::backup::restore::{self, Options};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::init::{create, first_member_settings};
 use super::setup::{MemberArgs, Settings};
-use super::{LocalMember, Result, note, print};
+use super::{LocalMember, Result, admin, note, print};
 use crate::cli::format::format_bytes;
-use crate::cli::snapshot;
+use crate::cli::snapshot::{self, restore::BumpArgs};
 use crate::managed::files;
+use crate::managed::protocol::Request;
 use crate::managed::state::ClusterState;
 
 /// scrypt then needs 256 MiB. By default, age would adapt this to the speed of the machine.
@@ -63,6 +65,8 @@ pub(crate) struct RestoreArgs {
     passphrase: PassphraseArgs,
     #[command(flatten)]
     member: MemberArgs,
+    #[command(flatten)]
+    bump: BumpArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -120,14 +124,30 @@ pub(super) fn backup(args: &BackupArgs) -> Result {
     recipient.set_work_factor(WORK_FACTOR);
     let directory = parent(&args.file)?;
     let unwritable = |error: io::Error| format!("cannot write to {}: {error}", directory.display());
-    let temporary = TempDir::new_in(&directory).map_err(unwritable)?;
-    let snapshot = temporary.path().join(SNAPSHOT);
-    let tls = layout.etcd_pki().client_settings("client");
-    snapshot::save::save(
-        &snapshot,
+    if let Ok(existing) = File::open(&args.file)
+        && existing.metadata()?.len() > 0
+        && age::Decryptor::new(existing).is_err()
+    {
+        return Err(format!(
+            "{} exists, and is not a backup; choose another name",
+            args.file.display()
+        )
+        .into());
+    }
+    // The file has no name, so an interrupted backup leaves nothing unencrypted behind.
+    let mut snapshot = tempfile::tempfile_in(&directory).map_err(unwritable)?;
+    let (endpoint, tls) = (
         &config.store.advertise_client_urls[0],
-        Some(&tls),
-    )?;
+        layout.etcd_pki().client_settings("client"),
+    );
+    // This call is a linearizable read, so the snapshot after it has all acknowledged writes.
+    let barrier = admin::call::<IgnoredAny>(&config, &Request::ListTokens);
+    snapshot::save::download(endpoint, Some(&tls), &mut snapshot, Path::new(SNAPSHOT))?;
+    if barrier.is_err() {
+        note(
+            "Warning: this member cannot reach a quorum, so the backup may lack the latest writes.",
+        );
+    }
     // The keys are read after the snapshot, so that they are not older.
     let manifest = serde_json::to_vec(&Manifest {
         state: files::load(&layout)?,
@@ -149,7 +169,7 @@ pub(super) fn backup(args: &BackupArgs) -> Result {
         header.set_size(manifest.len() as u64);
         header.set_mode(0o600);
         archive.append_data(&mut header, MANIFEST, &manifest[..])?;
-        archive.append_path_with_name(&snapshot, SNAPSHOT)?;
+        archive.append_file(SNAPSHOT, &mut snapshot)?;
         archive.into_inner()?.finish()?.into_inner()?.sync_all()
     };
     write().map_err(unwritable)?;
@@ -163,6 +183,9 @@ pub(super) fn backup(args: &BackupArgs) -> Result {
 }
 
 pub(super) fn restore(args: &RestoreArgs) -> Result {
+    if let Err(error) = args.bump.check() {
+        error.exit();
+    }
     let member = args.member.check(None)?;
     let file = File::open(&args.file)
         .map_err(|error| format!("cannot open {}: {error}", args.file.display()))?;
@@ -178,9 +201,10 @@ pub(super) fn restore(args: &RestoreArgs) -> Result {
         .decrypt(iter::once(&identity as _))
         .map_err(|_| "the passphrase is wrong, or the backup is damaged")?;
     note("Decrypting the backup.");
-    let directory = parent(&member.layout.data_dir)?;
-    fs::create_dir_all(&directory)?;
-    let mut snapshot = NamedTempFile::new_in(&directory)?;
+    member.begin()?;
+    let staging = TempDir::with_prefix_in("restoring-", &member.layout.data_dir)?;
+    let snapshot_path = staging.path().join(SNAPSHOT);
+    let mut snapshot = File::create(&snapshot_path)?;
     let mut manifest = Vec::new();
     let extract = || {
         for entry in tar::Archive::new(decrypted).entries()? {
@@ -199,15 +223,18 @@ pub(super) fn restore(args: &RestoreArgs) -> Result {
     let settings = first_member_settings(&member, manifest.settings, manifest.serves_kubernetes);
     let options = Options {
         skips_hash_check: false,
-        bump_revision: None,
+        bump_revision: args.bump.bump_revision,
     };
-    restore::restore(
-        snapshot.path(),
-        &member.config(&settings)?.store,
-        options,
-        &mut snapshot::reporter(),
+    // The store restores only into an empty directory.
+    let mut store = member.config(&settings)?.store;
+    store.data_dir = staging.path().join("data");
+    restore::restore(&snapshot_path, &store, options, &mut snapshot::reporter())?;
+    fs::rename(
+        store.data_dir.join("member"),
+        member.layout.data_dir.join("member"),
     )?;
     drop(snapshot);
+    staging.close()?;
     manifest.state.members.clear();
     manifest.state.tokens.clear();
     manifest.state.advance(SystemTime::now());

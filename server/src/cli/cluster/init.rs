@@ -43,6 +43,7 @@ pub(super) fn run(args: &InitArgs) -> Result {
     );
     let state = ClusterState::generate(SystemTime::now())?;
     let encryption = Some(encryption.as_str()).filter(|_| !args.no_kubernetes);
+    member.begin()?;
     create(&args.member, &member, &settings, state, encryption)
 }
 

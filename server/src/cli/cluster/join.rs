@@ -85,6 +85,15 @@ pub(super) fn run(args: &JoinArgs) -> Result {
             .await
             .map_err(|failure| failure.message)?)
     })?;
+    if let Some(name) = &args.replace {
+        note(&match joined.has_replaced {
+            true => format!("Removed member {name}."),
+            false => format!(
+                "There is no member {name}, or it has already been removed. All other members are running."
+            ),
+        });
+    }
+    member.begin()?;
     let settings = member.settings(joined.settings, joined.serves_kubernetes);
     let config = member.write(
         &settings,

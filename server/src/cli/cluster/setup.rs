@@ -1,9 +1,10 @@
 //! Prepares the data directory of a new member, and starts the member.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io::ErrorKind;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,7 +17,6 @@ use crate::config::layout::{Layout, SYSTEM_DATA_DIR};
 use crate::managed::state::ClusterState;
 use crate::managed::token::Token;
 use crate::managed::{client, files};
-use crate::pki::kubeconfig::KUBECONFIG;
 use crate::pki::write_if_changed;
 use crate::{serve, shell};
 
@@ -219,22 +219,24 @@ fn check_unused(layout: &Layout) -> Result {
         )
         .into());
     }
-    let entries = match fs::read_dir(&layout.data_dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        entries => entries.map_err(|error| format!("cannot read {directory}: {error}"))?,
-    };
-    let is_interrupted = layout.state_file().exists();
-    for entry in entries {
-        let name = entry?.file_name();
-        let is_leftover = is_interrupted
-            && ["pki", KUBECONFIG, "etcdctl.env"]
-                .iter()
-                .any(|own| name == *own);
-        if !is_leftover && name != "lost+found" {
-            return Err(format!("{directory} is not empty, and is left as it is. Move it away, or choose another --data-dir").into());
-        }
+    let entries = entries(layout).map_err(|error| format!("cannot read {directory}: {error}"))?;
+    if !entries.is_empty() && !layout.unfinished_config_file().exists() {
+        return Err(format!("{directory} is not empty, and is left as it is. Move it away, or choose another --data-dir").into());
     }
     Ok(())
+}
+
+/// Returns the contents of the data directory, which may be the root of a file system.
+fn entries(layout: &Layout) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(&layout.data_dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut paths = entries
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| !path.ends_with("lost+found"));
+    Ok(paths)
 }
 
 impl NewMember<'_> {
@@ -271,7 +273,33 @@ impl NewMember<'_> {
         Ok(Config::from_settings(&self.layout, settings)?)
     }
 
-    /// Writes all files of the member, the config file last.
+    /// Marks the data directory as unfinished, and deletes what an interrupted attempt has left in it.
+    pub(super) fn begin(&self) -> Result {
+        let (directory, marker) = (&self.layout.data_dir, self.layout.unfinished_config_file());
+        // A join may have waited for a long time since the first check.
+        check_unused(&self.layout)?;
+        let begin = || {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(directory)?;
+            File::create(&marker)?;
+            File::open(directory)?.sync_all()?;
+            for path in entries(&self.layout)?
+                .iter()
+                .filter(|path| **path != marker)
+            {
+                match path.is_dir() {
+                    true => fs::remove_dir_all(path)?,
+                    false => fs::remove_file(path)?,
+                }
+            }
+            io::Result::Ok(())
+        };
+        Ok(begin().map_err(|error| format!("cannot prepare {}: {error}", directory.display()))?)
+    }
+
+    /// Writes all files of the member, the config file last. Call [`Self::begin`] first.
     pub(super) fn write(
         &self,
         settings: &Settings,
@@ -280,11 +308,7 @@ impl NewMember<'_> {
     ) -> Result<Config> {
         let (config, layout) = (self.config(settings)?, &self.layout);
         let write = || -> Result {
-            // Certificates from an interrupted attempt may be for other addresses.
-            if layout.state_file().exists() {
-                fs::remove_dir_all(layout.data_dir.join("pki"))?;
-            }
-            files::write(&config, state, &[])?;
+            files::write(&config, state)?;
             if let Some(encryption) = encryption {
                 write_if_changed(&layout.encryption_file(), encryption)?;
             }
@@ -295,10 +319,13 @@ impl NewMember<'_> {
                 .iter()
                 .map(|(flag, value)| format!("{flag}: {value:?}\n"));
             let header = "# The keys are the flags in `holdfast --help`. Restart the member after a change.\n";
-            Ok(write_if_changed(
-                &layout.config_file(),
+            let unfinished = layout.unfinished_config_file();
+            write_if_changed(
+                &unfinished,
                 &(header.to_owned() + &entries.collect::<String>()),
-            )?)
+            )?;
+            fs::rename(unfinished, layout.config_file())?;
+            Ok(File::open(&layout.data_dir)?.sync_all()?)
         };
         write()
             .map_err(|error| format!("cannot prepare {}: {error}", layout.data_dir.display()))?;

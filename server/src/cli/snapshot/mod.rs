@@ -1,6 +1,6 @@
 //! `holdfast snapshot`: verifies, restores and saves snapshot files, with the flags of etcdutl and etcdctl.
 
-mod restore;
+pub(super) mod restore;
 pub(super) mod save;
 mod status;
 
@@ -154,7 +154,10 @@ mod tests {
             panic!("{line}")
         };
         assert_eq!(args.config().unwrap().data_dir, PathBuf::from("a.etcd"));
-        assert_eq!((args.bump_revision, args.skip_hash_check), (Some(10), true));
+        assert_eq!(
+            (args.bump.bump_revision, args.skip_hash_check),
+            (Some(10), true)
+        );
         let line = "save f.db --endpoints 10.0.0.1:2379 --cacert /ca.pem";
         let SnapshotCommand::Save { connect, .. } = parse(line) else {
             panic!("{line}")

@@ -36,25 +36,38 @@ pub(crate) struct RestoreArgs {
     /// Accept a file with a missing or wrong digest, such as a copy of member/snap/db
     #[arg(long)]
     pub(super) skip_hash_check: bool,
-    /// Increase the revision by this amount. By default, Kubernetes data is bumped by 10^9 and marked compacted
-    #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
-    pub(super) bump_revision: Option<i64>,
-    /// Mark all revisions up to the bumped one as compacted; requires --bump-revision
-    #[arg(long)]
-    mark_compacted: bool,
+    #[command(flatten)]
+    pub(super) bump: BumpArgs,
     /// No effect: the database is not memory-mapped
     #[arg(long)]
     initial_memory_map_size: Option<u64>,
 }
 
-impl RestoreArgs {
-    /// Validates the flags and returns the configuration of the new member.
-    pub(super) fn config(&self) -> Result<Config, clap::Error> {
+#[derive(Debug, clap::Args)]
+pub(in crate::cli) struct BumpArgs {
+    /// Increase the revision by this amount. By default, Kubernetes data is bumped by 10^9 and marked compacted
+    #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
+    pub(in crate::cli) bump_revision: Option<i64>,
+    /// Mark all revisions up to the bumped one as compacted; requires --bump-revision
+    #[arg(long)]
+    mark_compacted: bool,
+}
+
+impl BumpArgs {
+    pub(in crate::cli) fn check(&self) -> Result<(), clap::Error> {
         if self.bump_revision.is_some_and(|bump| bump > 0) != self.mark_compacted {
             return Err(usage_error(
                 "--bump-revision and --mark-compacted must be set together",
             ));
         }
+        Ok(())
+    }
+}
+
+impl RestoreArgs {
+    /// Validates the flags and returns the configuration of the new member.
+    pub(super) fn config(&self) -> Result<Config, clap::Error> {
+        self.bump.check()?;
         let path = |path: &Option<String>| path.as_deref().and_then(optional_path);
         let initial_cluster = self.initial_cluster.as_deref().unwrap_or_default();
         let config = Config {
@@ -80,7 +93,7 @@ impl RestoreArgs {
 pub(super) fn run(args: &RestoreArgs, config: &Config) -> Result<(), BackupError> {
     let options = Options {
         skips_hash_check: args.skip_hash_check,
-        bump_revision: args.bump_revision,
+        bump_revision: args.bump.bump_revision,
     };
     restore::restore(&args.file, config, options, &mut reporter())
 }

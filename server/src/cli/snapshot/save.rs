@@ -1,7 +1,7 @@
 //! `holdfast snapshot save`: the equivalent of `etcdctl snapshot save`, for machines without etcdctl.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::io::{self, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -38,12 +38,7 @@ pub(super) fn run(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result
 }
 
 /// Saves a snapshot of the member, and returns its version. The file gets its final name only when it is complete.
-pub(in crate::cli) fn save(
-    path: &Path,
-    endpoint: &str,
-    tls: Option<&Settings>,
-) -> Result<String, BackupError> {
-    let dialer = Dialer::new(tls.cloned().map(Tls::open).transpose()?);
+fn save(path: &Path, endpoint: &str, tls: Option<&Settings>) -> Result<String, BackupError> {
     let mut part = path.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
@@ -57,11 +52,9 @@ pub(in crate::cli) fn save(
     let mut out = options
         .open(&part)
         .map_err(|error| format!("cannot create {}: {error}", part.display()))?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let saved = runtime.block_on(fetch(&dialer, endpoint, &mut out));
-    let version = match saved.and_then(|version| check(&part, &out).map(|()| version)) {
+    let saved = download(endpoint, tls, &mut out, &part)
+        .and_then(|version| Ok(out.sync_all().map(|()| version)?));
+    let version = match saved {
         Ok(version) => version,
         Err(error) => {
             // The partial file is useless. If it cannot be removed, the original error is still the one to report.
@@ -75,10 +68,22 @@ pub(in crate::cli) fn save(
     Ok(version)
 }
 
-/// Syncs the file and verifies its trailing digest.
-fn check(part: &Path, out: &File) -> Result<(), BackupError> {
-    out.sync_all()?;
-    file::digest(part, &file::open(part)?, false, &mut super::reporter()).map(drop)
+/// Writes a snapshot of the member to `out`, verifies its digest, and returns the server version. `name` is for errors.
+pub(in crate::cli) fn download(
+    endpoint: &str,
+    tls: Option<&Settings>,
+    out: &mut File,
+    name: &Path,
+) -> Result<String, BackupError> {
+    let dialer = Dialer::new(tls.cloned().map(Tls::open).transpose()?);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let version = runtime.block_on(fetch(&dialer, endpoint, out))?;
+    out.rewind()?;
+    file::digest(name, out, false, &mut super::reporter())?;
+    out.rewind()?;
+    Ok(version)
 }
 
 /// Streams the snapshot into `out`. Returns the server version.

@@ -117,6 +117,16 @@ impl Machine {
         self.wait_for_log("promoted to a voting member");
     }
 
+    /// Makes the data directory look as if its setup had been killed just before the end.
+    pub(super) fn interrupt_setup(&self) {
+        fs::rename(
+            self.path("holdfast.yaml"),
+            self.path("holdfast.yaml.unfinished"),
+        )
+        .unwrap();
+        assert_fails(&self.run(""), "run it again");
+    }
+
     pub(super) fn restart(&mut self) {
         self.kill();
         self.spawn("");

@@ -81,13 +81,20 @@ fn a_cluster_is_built_repaired_and_restored() {
     replacement.join(&format!("{join} --replace n3"));
     n1.wait_for_members(&["n1", "n2", "n3"]);
     replacement.assert_secret("");
+    eventually("the others to forget the dead member", || {
+        (n1.log() + &n2.log()).contains("stopped connecting")
+    });
 
     let token = n1.kubectl("create token default");
     let [backup, snapshot, kubeconfig] =
         ["backup", "snapshot", "kubeconfig"].map(|name| n2.dir.path().join(name));
     fs::copy(n1.path("admin.kubeconfig"), &kubeconfig).unwrap();
     success(n2.run(&format!("backup {}", backup.display())));
-    success(n2.run(&format!("snapshot save {}", snapshot.display())));
+    success(n2.etcdctl(&format!("snapshot save {}", snapshot.display())));
+    assert_fails(
+        &n2.run(&format!("backup {}", snapshot.display())),
+        "is not a backup",
+    );
     for machine in [&mut n1, &mut n2, &mut replacement] {
         machine.kill();
         assert_eq!(files_with_secrets(&machine.path("member")), "");
@@ -107,6 +114,8 @@ fn a_cluster_is_built_repaired_and_restored() {
         .output();
     assert_fails(&wrong.unwrap(), "passphrase is wrong");
     assert!(!r1.path("").exists());
+    success(r1.run(&r1.setup(&format!("{restore} --no-start"))));
+    r1.interrupt_setup();
     r2.join(&r1.create(&restore));
     r2.wait_for_members(&["r1", "r2"]);
     r2.assert_secret(&format!(
@@ -176,7 +185,7 @@ fn bad_joins_change_nothing_and_an_interrupted_one_can_be_repeated() {
     success(n1.etcdctl("del '' --from-key"));
     // The join is interrupted before its config file is written, and again before the member starts.
     success(n2.run(&n2.setup(&format!("{join} --no-start"))));
-    fs::remove_file(n2.path("holdfast.yaml")).unwrap();
+    n2.interrupt_setup();
     success(n2.run(&n2.setup(&format!("{join} --no-start"))));
     n2.join(&join);
     n2.wait_for_members(&["n1", "n2"]);
@@ -185,6 +194,14 @@ fn bad_joins_change_nothing_and_an_interrupted_one_can_be_repeated() {
     n2.kill();
     let n3 = Machine::new("n3");
     assert_fails(&n3.run(&n3.setup(&join)), "no quorum");
+    let backup = n1.run(&format!(
+        "backup {}",
+        n1.dir.path().join("backup").display()
+    ));
+    assert!(
+        backup.status.success() && String::from_utf8_lossy(&backup.stderr).contains("may lack"),
+        "{backup:?}"
+    );
     n2.restart();
     n2.wait_for_members(&["n1", "n2"]);
 
@@ -245,7 +262,17 @@ fn keys_are_rotated_while_the_cluster_serves() {
     n1.assert_secret("--context n3");
     let mut n4 = Machine::new("n4");
     assert_fails(&n4.run(&n4.setup(&join)), "CA has been rotated");
-    n4.join(&join_arguments(&success(n3.run("token create"))).unwrap());
+    // The CA's fingerprint is public, so the holder of an old token can put it in.
+    let new_join = join_arguments(&success(n3.run("token create"))).unwrap();
+    let secret_length = ".12345678.".len() + 32;
+    let forged = format!(
+        "{}{}",
+        &new_join[..new_join.len() - secret_length],
+        &join[join.len() - secret_length..]
+    );
+    assert_fails(&n4.run(&n4.setup(&forged)), "revoked");
+    n4.join(&format!("{new_join} --replace n99"));
+    assert!(n4.log().contains("There is no member n99"));
     assert!(!success(n1.run("status")).contains("differs"));
 }
 
