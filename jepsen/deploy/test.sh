@@ -38,7 +38,7 @@ mkdir -p /run/systemd/system
 cat >/usr/local/bin/systemctl <<END
 #!/bin/sh
 [ "\$1" = enable ] || exit 0
-chown -R holdfast: /var/lib/holdfast
+[ \$(stat -c%U /var/lib/holdfast) = holdfast ] || chown -R holdfast: /var/lib/holdfast
 setpriv --reuid=holdfast --regid=holdfast --clear-groups --no-new-privs $(sed -n 's/^ExecStart=//p' $unit) >/run/unit.log 2>&1 &
 timeout 120 sh -c 'until grep -qs "ready to serve" /run/unit.log; do sleep 0.2; done'
 END
@@ -48,6 +48,8 @@ holdfast init $(member 1) --data-dir /var/lib/n1 >/run/n1.log 2>&1 &
 first=$!
 await grep -q "ready to serve" /run/n1.log
 join=$(grep -o 'join https.*' /run/n1.log)
+# An earlier member has left its empty directory.
+install -d -m700 -o holdfast -g holdfast /var/lib/holdfast
 holdfast $join $(member 2)
 HOLDFAST_PASSPHRASE=passphrase holdfast backup /run/backup
 

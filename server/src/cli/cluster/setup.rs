@@ -283,6 +283,10 @@ impl NewMember<'_> {
                 .recursive(true)
                 .mode(0o700)
                 .create(directory)?;
+            // systemd gives the files to the unit's user only if the directory has another owner.
+            if directory == Path::new(SYSTEM_DATA_DIR) && rustix::process::geteuid().is_root() {
+                std::os::unix::fs::chown(directory, Some(0), Some(0))?;
+            }
             File::create(&marker)?;
             File::open(directory)?.sync_all()?;
             for path in entries(&self.layout)?
