@@ -190,7 +190,13 @@ async fn send(client: &Client, op: &Op) -> Result<OpResponse, Failure> {
         Op::List {
             prefix,
             serializable,
-        } => read(client, range(Keys::prefix(prefix.clone()), *serializable)).await,
+        } => {
+            let keys = match prefix.as_str() {
+                "" => Keys::all(),
+                prefix => Keys::prefix(prefix),
+            };
+            read(client, range(keys, *serializable)).await
+        }
         Op::Txn {
             when,
             then,

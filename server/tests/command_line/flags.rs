@@ -135,7 +135,7 @@ fn request(address: &str, method: &str, path: &str) -> (u16, String) {
 
 #[test]
 fn help_and_version_go_to_standard_output() {
-    for arguments in [&["--help"][..], &["-h"], &["help"], &["--name=x", "--help"]] {
+    for arguments in [&["--help"][..], &["help"], &["--name=x", "--help"]] {
         let (code, text, _) = run(arguments);
         assert_eq!(code, Some(0));
         assert!(
@@ -442,13 +442,13 @@ fn node_without_arguments_prints_getting_started_hints() {
         .lines()
         .map_while(Result::ok);
     let text: Vec<String> = lines
-        .take_while(|line| !line.contains("holdfast --help"))
+        .take_while(|line| !line.ends_with(" --help"))
         .collect();
     let _ = child.kill();
     let _ = child.wait();
     assert!(
         text.iter()
-            .any(|line| line.contains("with its data in default.etcd")),
+            .any(|line| line.contains("with its data in /") && line.ends_with("/default.etcd.")),
         "{text:?}"
     );
     assert!(

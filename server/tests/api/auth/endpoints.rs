@@ -48,8 +48,13 @@ fn etcd_port_requires_a_certificate_or_user_to_read_objects() {
         "member add spy --learner --peer-urls=http://127.0.0.1:1",
     ] {
         let output = run_etcdctl(&anonymous, arguments);
+        let expected = if arguments == save {
+            "a snapshot contains Secrets"
+        } else {
+            "with every Secret"
+        };
         assert!(
-            output.contains("with every Secret") && !output.contains("sesame"),
+            output.contains(expected) && !output.contains("sesame"),
             "{arguments}: {output}"
         );
     }
