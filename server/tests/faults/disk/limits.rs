@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_testkit::Node;
-use holdfast_testkit::raw::Options;
+use holdfast_testkit::raw::{Client, Options};
 use serde_json::Value;
 
 use crate::disk::template::{FLAGS, Template, connect, read_all};
@@ -48,9 +48,8 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
     let mut reads = Vec::new();
     for client in clients {
         reads.push(tokio::spawn(async move {
-            // An idle connection may be evicted just as it is used, in which case the client retries the read.
-            let response = client.get("key/030").await;
-            (client, response.map(drop))
+            let response = read_with_retries(&client).await;
+            (client, response)
         }));
     }
     let mut open = Vec::new();
@@ -62,6 +61,7 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
         .filter_map(|(_, response)| response.as_ref().err());
     assert_eq!(errors.map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
     node.wait_for_log("too many connections; closing the longest idle ones");
+    read_with_retries(&client).await.unwrap();
     for number in 0..50 {
         client.put("after", format!("{number}")).await.unwrap();
     }
@@ -113,4 +113,15 @@ async fn low_memory_limit_fails_startup_and_loses_no_acknowledged_write() {
         let found = client.get(key.clone()).await.unwrap();
         assert_eq!(found.map(|kv| kv.mod_revision), Some(revision), "{key}");
     }
+}
+
+/// An idle connection may be evicted just as it is used, and the test client does not retry by itself.
+async fn read_with_retries(client: &Client) -> Result<(), String> {
+    for _ in 0..10 {
+        if client.get("key/030").await.is_ok() {
+            return Ok(());
+        }
+    }
+    let response = client.get("key/030").await;
+    response.map(drop).map_err(|error| error.to_string())
 }
