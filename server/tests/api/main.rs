@@ -40,5 +40,6 @@ mod subresource_isolation;
 mod subresources;
 mod tls_proxy;
 mod ui;
+mod unreadable;
 mod watches;
 mod writes;

@@ -48,18 +48,12 @@ impl Admission {
             return Ok(());
         }
         let attrs = Attributes {
-            verb: request.verb,
-            group: &resource.group,
-            version: &resource.version,
-            resource: &resource.plural,
-            subresource: &target.subresource,
-            namespace: &target.namespace,
             name: if target.name.is_empty() {
                 new.map_or("", |new| meta::field(new, "name"))
             } else {
                 &target.name
             },
-            ..Attributes::default()
+            ..request.attributes(request.verb)
         };
         let mut check = WriteCheck {
             admission: self,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_machinery::apiextensions;
+use holdfast_machinery::auth::Attributes;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{ErrorType, FieldError, ObjectRef, Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
@@ -60,6 +61,20 @@ impl Request {
     /// Returns the group, resource and name with which errors identify the object.
     pub(crate) fn object_ref(&self) -> ObjectRef {
         meta::object_ref(&self.resource, &self.target.name)
+    }
+
+    /// Returns the attributes with which another verb on the same target is authorized.
+    pub(crate) fn attributes(&self, verb: &'static str) -> Attributes<'_> {
+        Attributes {
+            verb,
+            group: &self.resource.group,
+            version: &self.resource.version,
+            resource: &self.resource.plural,
+            subresource: &self.target.subresource,
+            namespace: &self.target.namespace,
+            name: &self.target.name,
+            ..Attributes::default()
+        }
     }
 
     /// Returns whether the request is a dry run.

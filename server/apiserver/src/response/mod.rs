@@ -96,7 +96,7 @@ impl Iterator for ListChunks {
                 &self.resource,
                 &mut chunk,
             );
-            if let Err(error) = written {
+            if let Err(error) = written.map_err(codec::with_key(&record)) {
                 self.is_done = true;
                 return Some(Err(error));
             }
@@ -317,6 +317,7 @@ impl List<'_> {
             Representation::Table | Representation::Metadata => {
                 let parse = |record: &KeyValue| {
                     codec::decode(&record.value, record.mod_revision, self.resource)
+                        .map_err(codec::with_key(record))
                 };
                 let records: Vec<_> = records.collect();
                 self.decoded_response(&records, parse, output).await

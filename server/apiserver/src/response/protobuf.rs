@@ -29,7 +29,9 @@ impl List<'_> {
         let mut chunks = Vec::new();
         let mut chunk = Vec::with_capacity(CHUNK_SIZE);
         for record in records {
-            encoder.item(&record, self.resource, &mut chunk)?;
+            encoder
+                .item(&record, self.resource, &mut chunk)
+                .map_err(codec::with_key(&record))?;
             if chunk.len() >= CHUNK_SIZE {
                 let next = Vec::with_capacity(CHUNK_SIZE + CHUNK_SIZE / 8);
                 chunks.push(std::mem::replace(&mut chunk, next));

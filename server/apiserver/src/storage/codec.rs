@@ -16,8 +16,9 @@ use holdfast_machinery::apiextensions::{Conversion, CrdInfo};
 use holdfast_machinery::json::{Map, Text, Value};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_machinery::scheme::defaulting;
 use holdfast_machinery::scheme::schema::Models;
-use holdfast_machinery::serializer::decode::MediaType;
+use holdfast_machinery::serializer::decode::{MAX_DEPTH, MediaType, is_within};
 use holdfast_machinery::{apiextensions, conversion, serializer};
 use parking_lot::Mutex;
 use serde::de::{DeserializeOwned, DeserializeSeed, MapAccess, Visitor};
@@ -155,9 +156,46 @@ impl Object {
         self.value
     }
 
+    /// Fails if the object, as it would be stored, is nested more deeply than a request may be. That leaves room for the
+    /// lists, tables and reviews that will contain it.
+    pub(crate) fn check_depth(&self) -> Result<(), Status> {
+        if is_within(&self.value, MAX_DEPTH) && is_json_within(&self.managed_fields, MAX_DEPTH - 2)
+        {
+            return Ok(());
+        }
+        Err(Status::bad_request(format!(
+            "exceeded max depth: with its defaults and managedFields, the object has more than {MAX_DEPTH} levels"
+        )))
+    }
+
     /// Encodes the object for storage. If it may need a conversion webhook, use `StorageClient::encode`.
     pub(crate) fn encode(&self, resource: &ApiResource) -> Encoded {
         encode_with_managed_fields(resource, &self.value, &self.managed_fields)
+    }
+}
+
+/// Like [`is_within`], for unparsed JSON.
+fn is_json_within(json: &str, max_depth: usize) -> bool {
+    let (mut bytes, mut depth, mut is_in_string) = (json.bytes(), 0_usize, false);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_in_string = !is_in_string,
+            b'\\' => drop(bytes.next()),
+            _ if is_in_string => {}
+            b'{' | b'[' if depth == max_depth => return false,
+            b'{' | b'[' => depth += 1,
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    true
+}
+
+/// Adds the key to an error about one item of a list, so that an administrator can find the object.
+pub(crate) fn with_key(record: &KeyValue) -> impl FnOnce(Status) -> Status {
+    |mut error| {
+        error.message += &format!(" (key {})", record.key.escape_ascii());
+        error
     }
 }
 
@@ -375,8 +413,13 @@ fn encode_with_managed_fields(
     managed_fields: &str,
 ) -> Encoded {
     let mut value = Cow::Borrowed(value);
-    if resource.stored_as.is_some() {
+    if let Some(stored_as) = &resource.stored_as {
         conversion::to_storage_version(resource, value.to_mut());
+        // The fields that `autoscaling/v1` keeps in annotations have no defaults yet, and controllers rely on them.
+        if stored_as.group == "autoscaling" {
+            let stored = meta::builtin(&stored_as.group, &stored_as.version, &resource.plural);
+            defaulting::set_defaults(stored, value.to_mut());
+        }
     }
     Encoded(serialize(&value, managed_fields, &UNSTORED_METADATA).into())
 }

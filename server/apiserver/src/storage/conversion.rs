@@ -7,6 +7,7 @@ use holdfast_machinery::apiextensions::ConversionReview;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_machinery::serializer::decode::{MAX_DEPTH, is_within};
 
 use super::client::StorageClient;
 use super::codec::{Encoded, Object, StoredObject};
@@ -178,7 +179,13 @@ impl StorageClient {
         let client = self.webhooks.get(&webhook["clientConfig"]);
         let response = client.call(self, WEBHOOK_TIMEOUT, &review).await;
         let response = response.map_err(|message| failed(review.call_error(&message)))?;
-        review.parse_response(response).map_err(failed)
+        let converted = review.parse_response(response).map_err(failed)?;
+        if !converted.iter().all(|object| is_within(object, MAX_DEPTH)) {
+            return Err(failed(format!(
+                "the conversion webhook returned an object with more than {MAX_DEPTH} levels"
+            )));
+        }
+        Ok(converted)
     }
 }
 

@@ -8,6 +8,7 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use super::cacher::has_node_index;
 use super::client::{PAGE_SIZE, StorageClient};
+use super::codec::with_key;
 use super::keys::{end_of_prefix, next_key};
 use super::predicate::SelectionPredicate;
 use super::{KeyValue, RangeRequest, Snapshot};
@@ -89,7 +90,10 @@ impl StorageClient {
                 if index % YIELD_EVERY == YIELD_EVERY - 1 {
                     tokio::task::yield_now().await;
                 }
-                if !predicate.matches(&record.value, resource)? {
+                if !predicate
+                    .matches(&record.value, resource)
+                    .map_err(with_key(record))?
+                {
                     continue;
                 }
                 matched.push(record.clone());

@@ -4,6 +4,8 @@
 use super::rename;
 use crate::json::{Map, Value, json};
 use crate::scheme::defaulting::HPA_METRICS_ANNOTATION as METRICS;
+use crate::scheme::schema::Models;
+use crate::serializer::decode::decode_value;
 
 const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
@@ -20,6 +22,7 @@ pub(super) fn to_v2(autoscaler: &mut Value) {
     if let Some(spec) = object_mut(autoscaler, "spec") {
         let mut all = into_array(metrics);
         all.iter_mut().for_each(metric_to_v2);
+        let mut all = into_array(decode_field("spec", "metrics", all.into()));
         let default_target = all.is_empty().then(|| json!(80));
         if let Some(target) = spec
             .remove("targetCPUUtilizationPercentage")
@@ -32,7 +35,9 @@ pub(super) fn to_v2(autoscaler: &mut Value) {
         spec.insert("metrics", Value::Array(all));
         if let Some(mut behavior) = behavior {
             rename_all(&mut behavior, uncapitalize);
-            spec.insert("behavior", behavior);
+            if let Some(behavior) = decode_field("spec", "behavior", behavior) {
+                spec.insert("behavior", behavior);
+            }
         }
     }
     if let Some(status) = object_mut(autoscaler, "status") {
@@ -40,6 +45,7 @@ pub(super) fn to_v2(autoscaler: &mut Value) {
         // The annotation lists all metrics, including CPU.
         let mut all = into_array(current_metrics);
         all.iter_mut().for_each(current_to_v2);
+        let mut all = into_array(decode_field("status", "currentMetrics", all.into()));
         if let (true, Some(utilization)) = (all.is_empty(), current) {
             let current = json!({ "averageUtilization": utilization });
             let resource = json!({ "name": "cpu", "current": current });
@@ -48,7 +54,9 @@ pub(super) fn to_v2(autoscaler: &mut Value) {
         if !all.is_empty() {
             status.insert("currentMetrics", Value::Array(all));
         }
-        if let Some(conditions) = conditions {
+        if let Some(conditions) =
+            conditions.and_then(|all| decode_field("status", "conditions", all))
+        {
             status.insert("conditions", conditions);
         }
         // Only v1 serializes this field when it is 0.
@@ -280,6 +288,17 @@ fn take_annotation(autoscaler: &mut Value, name: &str) -> Option<Value> {
         metadata.remove("annotations");
     }
     serde_json::from_str(annotation.as_str()?).ok()
+}
+
+/// Decodes the content of an annotation as a field of a v2 object. As in upstream, unknown fields are dropped, and so is
+/// the whole annotation if a value has the wrong type.
+fn decode_field(parent: &str, name: &str, value: Value) -> Option<Value> {
+    let models = Models::builtin();
+    let model = models.by_gvk("autoscaling", "v2", "HorizontalPodAutoscaler")?;
+    let mut object = json!({});
+    object[parent][name] = value;
+    let mut object = decode_value(object, models, model).ok()?.value;
+    object_mut(&mut object, parent)?.remove(name)
 }
 
 fn set_annotation(autoscaler: &mut Value, name: &str, value: &Value) {

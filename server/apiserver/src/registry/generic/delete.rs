@@ -10,6 +10,7 @@ use http::StatusCode;
 
 use super::Outcome;
 use super::mutation::Mutation;
+use super::unsafe_delete::invalid_option;
 use crate::admission::Chain;
 use crate::meta;
 use crate::registry::core::pod::eviction::charge_disruption_budget;
@@ -24,6 +25,9 @@ use crate::storage::list::ListQuery;
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
 
+/// The option that deletes an object that cannot be read.
+pub(crate) const IGNORE_READ_ERRORS: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+
 /// The options of a delete.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeleteOptions {
@@ -32,6 +36,7 @@ pub(crate) struct DeleteOptions {
     pub(crate) policy: Option<String>,
     pub(crate) uid: Option<String>,
     pub(crate) resource_version: Option<String>,
+    pub(crate) ignores_read_errors: bool,
     /// Whether this is an eviction, which a PodDisruptionBudget must allow and is charged for.
     pub(crate) is_eviction: bool,
     /// Whether the delete is a consequence of another request, which policies and webhooks have already admitted.
@@ -101,6 +106,9 @@ impl DeleteOptions {
             policy: policy.or_else(|| orphans.map(|orphans| orphaning(orphans).to_owned())),
             uid: text(&sent["preconditions"]["uid"]),
             resource_version: text(&sent["preconditions"]["resourceVersion"]),
+            ignores_read_errors: sent[IGNORE_READ_ERRORS]
+                .as_bool()
+                .unwrap_or_else(|| query.is_true(IGNORE_READ_ERRORS)),
             is_eviction: false,
             skips_admission: false,
         })
@@ -140,6 +148,9 @@ impl Registry {
         request: &Request,
         delete_options: &DeleteOptions,
     ) -> Result<RestResponse, Status> {
+        if delete_options.ignores_read_errors {
+            return Box::pin(self.unsafe_delete(request, delete_options)).await;
+        }
         let resource = &request.resource;
         let deleted = self
             .write(request, Mutation::Delete(delete_options))
@@ -162,6 +173,11 @@ impl Registry {
         request: &Request,
         delete_options: &DeleteOptions,
     ) -> Result<RestResponse, Status> {
+        if delete_options.ignores_read_errors {
+            return Err(invalid_option(
+                "is not allowed with DELETECOLLECTION, try again after removing the option",
+            ));
+        }
         let resource = &request.resource;
         let predicate = request.predicate()?;
         request.auth.revalidate(&self.storage).await?;
@@ -343,7 +359,7 @@ fn mark_for_deletion(
 }
 
 /// Returns the `Status` for a delete that has removed the object.
-fn success_status(resource: &ApiResource, object: &Value) -> Value {
+pub(super) fn success_status(resource: &ApiResource, object: &Value) -> Value {
     let mut details = json!({
         "name": meta::field(object, "name"),
         "kind": resource.plural,

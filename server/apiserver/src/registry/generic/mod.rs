@@ -12,6 +12,7 @@ pub(crate) mod mutation;
 pub(crate) mod patch;
 pub(crate) mod scale;
 pub(crate) mod strategy;
+mod unsafe_delete;
 pub(crate) mod update;
 pub(crate) mod watch;
 
@@ -304,6 +305,7 @@ impl Registry {
                 .plan_create(request, chain, new, warnings, is_caught_up)
                 .await?;
             drop_applied_nulls(resource, mutation, &mut plan.object.value)?;
+            plan.object.check_depth()?;
             return Ok(plan);
         };
         let (old, mut txn) = (stored.decode_object(resource)?, Txn::default());
@@ -356,6 +358,9 @@ impl Registry {
                 } else if is_deleted {
                     (new, Outcome::Deleted)
                 } else {
+                    if is_client_write {
+                        new.check_depth()?;
+                    }
                     chain.charge_quota(
                         &chain.attributes(Operation::Update, Some(&old)),
                         &new.value,

@@ -19,13 +19,14 @@ mod yaml;
 mod tests;
 
 use errors::DecodeErrors;
+pub use tree::is_within;
 
 use crate::json::Value;
 use crate::meta::status::Status;
 use crate::scheme::schema::{Model, Models};
 
 /// The maximum nesting depth. Stored objects are later read by parsers that reject 128 levels.
-pub(crate) const MAX_DEPTH: usize = 100;
+pub const MAX_DEPTH: usize = 100;
 
 /// The maximum number of maps and lists in a body. Each takes two bytes on the wire but a few kilobytes in memory after
 /// defaulting. Large objects have a few tens of thousands.

@@ -103,7 +103,7 @@ impl Walker<'_, '_, '_> {
 }
 
 /// Returns whether a value is nested at most `depth` levels deep.
-fn is_within(value: &Value, depth: usize) -> bool {
+pub fn is_within(value: &Value, depth: usize) -> bool {
     match value {
         Value::Object(map) => depth > 0 && map.values().all(|value| is_within(value, depth - 1)),
         Value::Array(list) => depth > 0 && list.iter().all(|value| is_within(value, depth - 1)),

@@ -11,7 +11,7 @@ use super::success_response;
 use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::create::ensure_namespace;
-use crate::registry::generic::delete::DeleteOptions;
+use crate::registry::generic::delete::{DeleteOptions, IGNORE_READ_ERRORS};
 use crate::registry::generic::mutation::Mutation;
 use crate::request::Request;
 use crate::response::RestResponse;
@@ -46,10 +46,9 @@ impl Registry {
 }
 
 fn check_delete_options(request: &Request, options: &Value) -> Result<(), Status> {
-    const UNSAFE: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
-    if options[UNSAFE] == true {
+    if options[IGNORE_READ_ERRORS] == true || request.query.is_true(IGNORE_READ_ERRORS) {
         let error = FieldError::new(
-            UNSAFE,
+            IGNORE_READ_ERRORS,
             ErrorType::Invalid,
             "can not be set for pod eviction, try after removing the option",
         );
