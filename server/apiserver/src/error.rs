@@ -2,6 +2,9 @@
 
 use holdfast_machinery::meta::status::{Reason, Status};
 
+/// Replaces text that may quote a Secret or another confidential object.
+pub(crate) const REDACTED: &str = "(redacted)";
+
 /// Returns the error for a compacted revision.
 pub(crate) fn resource_version_too_old(requested: i64, compacted: i64) -> Status {
     Status::new(

@@ -19,6 +19,7 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use super::Chain;
 use super::configuration::WebhookEntry;
+use crate::error::REDACTED;
 use crate::meta;
 use crate::storage::codec::{self, Object};
 
@@ -520,6 +521,12 @@ impl Chain<'_> {
                 response.denial.map_or(Ok(response.patch), Err)
             }
             Err(error) if entry.webhook.ignores_failure => {
+                // The error may quote the webhook's response, and that the object.
+                let is_confidential = self
+                    .admission
+                    .storage
+                    .is_confidential(&self.request.resource);
+                let error = if is_confidential { REDACTED } else { &error };
                 tracing::warn!(
                     webhook = name,
                     error,

@@ -19,6 +19,7 @@ use holdfast_machinery::serializer::decode::{MediaType, decode};
 use holdfast_net::listener::Peer;
 
 use self::file::RotatingFile;
+use crate::error::REDACTED;
 use crate::meta;
 use crate::options::{AuditOptions, load_file};
 use crate::request::info::RequestInfo;
@@ -135,6 +136,7 @@ impl Audit {
             config,
             event,
             final_stage: Stage::ResponseComplete,
+            redacts_errors: false,
         };
         match user {
             Some(_) => pending.write(Stage::RequestReceived),
@@ -154,6 +156,7 @@ struct PendingEvent {
     config: RequestAuditConfig,
     event: Value,
     final_stage: Stage,
+    redacts_errors: bool,
 }
 
 impl AuditContext {
@@ -237,6 +240,13 @@ impl AuditContext {
         }
     }
 
+    /// Logs only the reason and the field paths of an error. Decoders, validation and webhooks all quote values.
+    pub(crate) fn redact_errors(&mut self) {
+        if let Some(pending) = &mut self.0 {
+            pending.redacts_errors = true;
+        }
+    }
+
     pub(crate) fn record_error(&mut self, error: &Status) {
         if let Some(pending) = &mut self.0 {
             pending.set_name(
@@ -247,8 +257,13 @@ impl AuditContext {
                     .map_or("", |object_ref| &object_ref.name),
             );
             let (code, reason) = error.code_and_reason();
+            let message = if pending.redacts_errors {
+                &redacted_message(error)
+            } else {
+                &error.message
+            };
             pending.event["responseStatus"] = json!({
-                "metadata": {}, "status": "Failure", "reason": truncate(reason), "message": truncate(&error.message),
+                "metadata": {}, "status": "Failure", "reason": truncate(reason), "message": truncate(message),
                 "code": code,
             });
         }
@@ -310,6 +325,17 @@ impl Drop for PendingEvent {
         }
         self.write(self.final_stage);
     }
+}
+
+fn redacted_message(error: &Status) -> String {
+    let causes = error
+        .details
+        .causes
+        .iter()
+        .filter(|cause| !cause.field.is_empty());
+    causes.fold(REDACTED.to_owned(), |message, cause| {
+        message + "; " + &cause.field + ": " + &cause.reason
+    })
 }
 
 fn object_reference(attrs: &Attributes<'_>) -> Value {

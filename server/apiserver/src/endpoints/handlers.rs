@@ -251,6 +251,9 @@ impl Handler {
             (_, Some(webhook)) => flowcontrol::try_seat(&webhook.seats)?,
             (None, None) => self.seat(&self.flow_control, &request, context).await?,
         };
+        if self.storage.is_confidential(&request.resource) {
+            context.audit_context.redact_errors();
+        }
         context.audit_context.record_request(&request);
         let response = match faults {
             Some(faults) => Box::pin(self.handle_with_faults(&mut request, faults)).await,

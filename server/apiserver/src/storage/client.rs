@@ -75,6 +75,13 @@ impl StorageClient {
         self.backend.revisions(snapshot, key)
     }
 
+    /// Returns whether the values in a resource's objects must stay out of logs.
+    pub(crate) fn is_confidential(&self, resource: &ApiResource) -> bool {
+        meta::has_group_kind(resource, "", "Secret")
+            || meta::has_group_kind(resource, "authentication.k8s.io", "TokenReview")
+            || self.backend.is_encrypted(&resource.key("", ""))
+    }
+
     pub(crate) fn is_stale(&self, key: &str) -> Result<bool, Status> {
         Ok(self.backend.is_stale(&self.snapshot(), key)?)
     }

@@ -32,6 +32,11 @@ pub trait Storage: Send + Sync {
     /// Returns the stored size of a key-value pair without reading it, or 0 if the key does not exist.
     fn stored_size(&self, snapshot: &Snapshot, key: &str) -> usize;
 
+    /// Returns whether the encryption configuration covers a key, or the keys with this prefix.
+    fn is_encrypted(&self, _key: &str) -> bool {
+        false
+    }
+
     /// Returns whether writing a key's value again would change its stored form, as after the rotation of an encryption
     /// key.
     fn is_stale(&self, _snapshot: &Snapshot, _key: &str) -> Result<bool, StorageError> {

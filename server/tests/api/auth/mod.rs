@@ -8,6 +8,7 @@ mod etcd_access;
 mod external;
 mod flow_control;
 mod revocation;
+mod secrets;
 
 use std::path::Path;
 

@@ -12,6 +12,7 @@ use holdfast_machinery::meta::status::Status;
 use crate::admission::Chain;
 use crate::admission::configuration::Configuration;
 use crate::admission::hooks::Versioned;
+use crate::error::REDACTED;
 
 /// The maximum number of failures in the audit annotation.
 const MAX_AUDITED_FAILURES: usize = 50;
@@ -146,6 +147,15 @@ impl Results {
         }
         if !self.audited.is_empty() {
             self.audited.truncate(MAX_AUDITED_FAILURES);
+            if chain
+                .admission
+                .storage
+                .is_confidential(&chain.request.resource)
+            {
+                for failure in &mut self.audited {
+                    failure["message"] = REDACTED.into();
+                }
+            }
             let key = "validation.policy.admission.k8s.io/validation_failure";
             chain.annotate(|| (key.to_owned(), Value::from(self.audited).to_string()));
         }

@@ -1,5 +1,6 @@
 //! The `get` verb, and the `resourceVersion` semantics that it shares with `list` and `watch`.
 
+use holdfast_machinery::auth::Attributes;
 use holdfast_machinery::meta::status::{ErrorType, FieldError, ObjectRef, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 use http::StatusCode;
@@ -8,6 +9,8 @@ use crate::registry::{Registry, strategy_for};
 use crate::request::Request;
 use crate::request::negotiation::Representation;
 use crate::response::RestResponse;
+use crate::storage::Snapshot;
+use crate::{error, meta};
 
 impl Registry {
     /// Handles a get.
@@ -31,6 +34,48 @@ impl Registry {
             &object,
             &request.output,
         ))
+    }
+
+    /// Fails as for a compacted revision if `revision` is older than the namespace of the request. That history belongs to
+    /// an earlier namespace with the same name, so only a permission for all namespaces covers it.
+    pub(super) async fn authorize_history(
+        &self,
+        request: &Request,
+        snapshot: &Snapshot,
+        revision: i64,
+    ) -> Result<(), Status> {
+        if revision >= snapshot.revision {
+            return Ok(());
+        }
+        let selector;
+        let namespace = if meta::has_group_kind(&request.resource, "", "Namespace") {
+            // The Roles in a namespace can grant access to the Namespace itself.
+            selector = request.selector()?;
+            selector
+                .fields
+                .requires_exact_match("metadata.name")
+                .unwrap_or_default()
+        } else {
+            &request.target.namespace
+        };
+        if namespace.is_empty() {
+            return Ok(());
+        }
+        let key = meta::builtin("", "v1", "namespaces").key("", namespace);
+        let revisions = self.storage.revisions(snapshot, &key);
+        let oldest = revisions.map_or(snapshot.revision, |(created, _)| created);
+        if revision >= oldest {
+            return Ok(());
+        }
+        let attrs = Attributes {
+            namespace: "",
+            ..request.attributes("list")
+        };
+        let decision = Box::pin(self.authorizer.authorize(&request.auth.user, &attrs)).await;
+        match decision.preconditions {
+            Some(permission) if permission.holds(&self.storage) => Ok(()),
+            _ => Err(error::resource_version_too_old(revision, oldest)),
+        }
     }
 
     /// Waits until the local state is fresh enough for a read.

@@ -50,6 +50,9 @@ impl Registry {
             ),
             _ => error,
         };
+        self.authorize_history(request, &snapshot, revision)
+            .await
+            .map_err(map_expired)?;
         let (mut records, has_more, remaining) = if predicate.selector.is_everything() {
             let range = RangeRequest {
                 key: Bytes::copy_from_slice(from.key.as_bytes()),

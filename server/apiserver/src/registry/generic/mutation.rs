@@ -158,6 +158,7 @@ impl Registry {
                     request,
                     whole.as_ref().unwrap_or(&old.value),
                     names,
+                    self.storage.is_confidential(resource),
                     warnings,
                 )?;
                 check_name(request, &patched)?;

@@ -7,6 +7,7 @@ use holdfast_machinery::scheme::schema::Models;
 use holdfast_machinery::serializer::decode::{MediaType, decode, decode_value, from_unstructured};
 use holdfast_machinery::{apiextensions, patch};
 
+use crate::error::REDACTED;
 use crate::request::{Request, type_mismatch};
 
 /// Decodes the body of a server-side apply.
@@ -69,18 +70,21 @@ impl Patch {
         })
     }
 
-    /// Applies the patch. Afterwards, the object must still have the same group, version and kind.
+    /// Applies the patch. Afterwards, the object must still have the same group, version and kind. Errors do not quote
+    /// a confidential object, because clients log them.
     pub(crate) fn apply(
         &self,
         request: &Request,
         old: &Value,
         (group, version, kind): (&str, &str, &str),
+        is_confidential: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Value, Status> {
         let models = Models::builtin();
         let model = models.by_gvk(group, version, kind);
         let mut new = patch::apply(self.patch_type, old, &self.value, models, model)?;
         let invalid_patch = |quoted: String, message: String| {
+            let quoted = if is_confidential { REDACTED } else { &quoted };
             let error = FieldError::new("patch", ErrorType::Invalid, message).with_value(quoted);
             Status::invalid(ObjectRef::default(), &[error])
         };

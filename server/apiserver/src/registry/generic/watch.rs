@@ -169,6 +169,7 @@ impl Registry {
             }
             _ => snapshot.revision,
         };
+        self.authorize_history(request, &snapshot, start).await?;
         let list_query = ListQuery {
             resource: &resource,
             namespace: &request.target.namespace,

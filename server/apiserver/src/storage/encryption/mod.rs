@@ -137,6 +137,11 @@ impl Storage for EncryptedStorage {
         self.inner.txn(txn, author)
     }
 
+    fn is_encrypted(&self, key: &str) -> bool {
+        let rule = self.config.rule(key.as_bytes());
+        rule.is_some_and(|rule| rule.keys.iter().any(Option::is_some))
+    }
+
     fn is_stale(&self, snapshot: &Snapshot, key: &str) -> Result<bool, StorageError> {
         let Some(rule) = self.config.rule(key.as_bytes()) else {
             return Ok(false);
