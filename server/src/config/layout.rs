@@ -45,13 +45,13 @@ impl Layout {
         self.data_dir.join("holdfast.yaml.unfinished")
     }
 
-    /// The certificates of the Kubernetes API, and of the join endpoint.
+    /// The certificates of the Kubernetes API.
     pub(crate) fn api_pki(&self) -> Pki {
         Pki::new(self.data_dir.join("pki"))
     }
 
-    /// The certificates of the client and peer ports. They have their own CA, because that of the Kubernetes API also
-    /// signs for kubelets and users.
+    /// The certificates of the client and peer ports, and of the cluster API. They have their own CA, because that of the
+    /// Kubernetes API also signs for kubelets and users.
     pub(crate) fn etcd_pki(&self) -> Pki {
         Pki::new(self.data_dir.join("pki/etcd"))
     }

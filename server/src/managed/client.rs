@@ -14,7 +14,7 @@ use super::protocol::{Failure, PATH, Progress, Request};
 use super::token::Token;
 use crate::config::Config;
 use crate::config::layout::Layout;
-use crate::pki::API_SERVER_NAME;
+use crate::pki::JOIN_SERVER_NAME;
 use crate::pki::authority::{certificates, fingerprint};
 
 /// Longer than the few store requests of one call.
@@ -35,15 +35,19 @@ impl Client {
         });
         let tls = tls.map_err(|error| Failure::conflict(error.to_string()))?;
         Ok(Self {
-            // Only members have this name, so any address that reaches one works, such as a load balancer's.
-            http: HttpClient::new(tls, API_SERVER_NAME),
+            // All members have this name, so any address that reaches one works, such as a load balancer's.
+            http: HttpClient::new(tls, JOIN_SERVER_NAME),
             url: url.to_owned(),
         })
     }
 
     /// Returns a client with the administrator's certificate in a data directory.
     pub(crate) fn admin(url: &str, layout: &Layout) -> Result<Self, Failure> {
-        Self::new(url, layout.api_pki().client_settings("admin"))
+        let settings = Settings {
+            ca_file: Some(layout.etcd_pki().ca_file()),
+            ..layout.api_pki().client_settings("admin")
+        };
+        Self::new(url, settings)
     }
 
     /// Returns a client that trusts only the CA that the token names. Nothing secret is sent before that.

@@ -44,6 +44,7 @@ pub(crate) fn write(config: &Config, state: &ClusterState) -> io::Result<()> {
         .chain(&store.initial_advertise_peer_urls);
     let hosts = urls.filter_map(|url| Some(parse_host_port(url).ok()?.0.to_owned()));
     etcd.ensure_member(&hosts.collect::<Vec<_>>(), now)?;
+    etcd.ensure_join(now)?;
     etcd.ensure_admin("client", "root", now)?;
 
     if !config.listen_api_urls.is_empty() {

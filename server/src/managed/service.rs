@@ -99,7 +99,7 @@ impl ClusterApi {
         });
         match (request, admin) {
             (Request::Ca, _) => {
-                let root = self.manager.state().await?.api_ca;
+                let root = self.manager.state().await?.etcd_ca;
                 Ok(json!(root.current.certificate + &root.previous))
             }
             (

@@ -78,8 +78,9 @@ impl ClusterState {
         self.generation = u64::try_from(millis).unwrap_or(0).max(self.generation + 1);
     }
 
+    /// Identifies the CA that tokens pin. That of the Kubernetes API would not do: it also signs for kubelets.
     pub(crate) fn ca_fingerprint(&self) -> String {
-        fingerprint(&self.api_ca.current.certificate)
+        fingerprint(&self.etcd_ca.current.certificate)
     }
 
     /// Creates a token, and forgets the expired ones.

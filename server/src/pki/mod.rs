@@ -17,14 +17,14 @@ use rcgen::KeyPair;
 
 use self::authority::{Authority, Existing, Leaf, certificates, parse_key};
 
-/// A name that every serving certificate of the Kubernetes API has.
-pub(crate) const API_SERVER_NAME: &str = "kubernetes";
+/// The server name that selects the certificate of the cluster API, which shares the port of the Kubernetes API.
+pub(crate) const JOIN_SERVER_NAME: &str = "join.holdfast.internal";
 
 const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The in-cluster DNS names of the API.
 const SERVICE_NAMES: [&str; 4] = [
-    API_SERVER_NAME,
+    "kubernetes",
     "kubernetes.default",
     "kubernetes.default.svc",
     "kubernetes.default.svc.cluster.local",
@@ -201,6 +201,17 @@ impl Pki {
         };
         self.ensure("apiserver", server, now)?;
         self.ensure_admin("admin", "kubernetes-admin", now)
+    }
+
+    /// Ensures the serving certificate of the cluster API.
+    pub(crate) fn ensure_join(&self, now: SystemTime) -> io::Result<()> {
+        let server = Leaf {
+            common_name: "join".to_owned(),
+            organization: None,
+            names: vec![JOIN_SERVER_NAME.to_owned()],
+            usages: vec![ServerAuth],
+        };
+        self.ensure("join", server, now)
     }
 
     /// Ensures a client certificate with all permissions.

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use super::StartError;
 use crate::config::Config;
 use crate::pki::kubeconfig::KUBECONFIG;
-use crate::pki::{Pki, write_if_changed};
+use crate::pki::{JOIN_SERVER_NAME, Pki, write_if_changed};
 use crate::shell;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -147,6 +147,12 @@ pub(super) fn load_for_api(
             .map(|proxy| proxy.client_ca_file.clone());
         let tls = Tls::open(Settings {
             identity,
+            named_identity: config.is_managed.then(|| {
+                (
+                    JOIN_SERVER_NAME,
+                    config.layout().etcd_pki().identity("join"),
+                )
+            }),
             // Without a CA, the system's would be trusted.
             client_auth: if client_cas.is_empty() {
                 ClientAuthMode::Disabled

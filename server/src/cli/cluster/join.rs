@@ -49,7 +49,7 @@ pub(super) fn run(args: &JoinArgs) -> Result {
         .parse()?;
     let layout = args.member.layout();
     if layout.is_initialized() {
-        let root = files::load(&layout)?.api_ca;
+        let root = files::load(&layout)?.etcd_ca;
         let bundle = root.current.certificate + &root.previous;
         let config = Config::from_data_dir(&layout)?;
         if config.store.is_joining

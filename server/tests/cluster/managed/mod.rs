@@ -214,6 +214,26 @@ fn bad_joins_change_nothing_and_an_interrupted_one_can_be_repeated() {
 }
 
 #[test]
+fn a_server_with_a_certificate_from_the_kubernetes_ca_does_not_get_the_token() {
+    let [n1, n2, mut impostor] = ["n1", "n2", "impostor"].map(Machine::new);
+    let [(join, real), (_, mut forged)] = [&n1, &impostor].map(|machine| {
+        let output = success(machine.run(&machine.setup("init --no-start")));
+        let state = fs::read(machine.path("pki/cluster.json")).unwrap();
+        let state: serde_json::Value = serde_json::from_slice(&state).unwrap();
+        (join_arguments(&output).unwrap(), state)
+    });
+    // It gets any name certified by the Kubernetes CA, and knows the public certificate of the other.
+    forged["api_ca"] = real["api_ca"].clone();
+    forged["etcd_ca"]["current"] = real["api_ca"]["current"].clone();
+    forged["etcd_ca"]["previous"] = real["etcd_ca"]["current"]["certificate"].clone();
+    fs::write(impostor.path("pki/cluster.json"), forged.to_string()).unwrap();
+    impostor.restart();
+    let join = join.replace(&n1.url(), &impostor.url());
+    assert_fails(&n2.run(&n2.setup(&join)), "it is an impostor");
+    assert!(!impostor.log().contains("rejected a join"));
+}
+
+#[test]
 fn keys_are_rotated_while_the_cluster_serves() {
     let ([n1, mut n2, mut n3], join) = three_members("init");
     n1.create_secret();

@@ -12,7 +12,10 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::{
+    ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
+};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
@@ -132,11 +135,36 @@ impl Identity {
     }
 }
 
+/// Selects the server certificate by the name that the client requests.
+#[derive(Debug)]
+struct Resolver {
+    default: Arc<CertifiedKey>,
+    named: Option<(&'static str, Arc<CertifiedKey>)>,
+}
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(match &self.named {
+            Some((name, key)) if hello.server_name() == Some(name) => key.clone(),
+            _ => self.default.clone(),
+        })
+    }
+}
+
 impl Settings {
+    fn identities(&self) -> impl Iterator<Item = &Identity> {
+        let named = self.named_identity.iter().map(|(_, identity)| identity);
+        self.identity
+            .iter()
+            .chain(named)
+            .chain(&self.client_identity)
+    }
+
     /// Returns the stamps of all files. They are taken before reading, so that a concurrent change is detected.
     pub(super) fn stamps(&self) -> Vec<FileStamp> {
-        let identities = self.identity.iter().chain(&self.client_identity);
-        let identities = identities.flat_map(|one| [&one.certificate, &one.key]);
+        let identities = self
+            .identities()
+            .flat_map(|one| [&one.certificate, &one.key]);
         let others = [
             &self.ca_file,
             &self.extra_ca_file,
@@ -169,7 +197,7 @@ impl Settings {
             None => None,
         };
         let mut expiries = Vec::new();
-        for identity in self.identity.iter().chain(&self.client_identity) {
+        for identity in self.identities() {
             let path = &identity.certificate;
             expiries.push((path.clone(), expiry(path, false)?));
         }
@@ -247,10 +275,19 @@ impl Settings {
             Some(clients) => builder.with_client_cert_verifier(clients),
             None => builder.with_no_client_auth(),
         };
-        let (chain, key) = identity.read()?;
-        let mut config = builder
-            .with_single_cert(chain, key)
-            .map_err(|error| file_error(&identity.certificate, error))?;
+        let load = |identity: &Identity| {
+            let (chain, key) = identity.read()?;
+            CertifiedKey::from_der(chain, key, provider)
+                .map(Arc::new)
+                .map_err(|error| file_error(&identity.certificate, error))
+        };
+        let mut config = builder.with_cert_resolver(Arc::new(Resolver {
+            default: load(identity)?,
+            named: match &self.named_identity {
+                Some((name, identity)) => Some((*name, load(identity)?)),
+                None => None,
+            },
+        }));
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // A resumed session would not present its certificate again.
         config.session_storage = Arc::new(NoServerSessionStorage {});

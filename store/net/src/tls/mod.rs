@@ -65,6 +65,8 @@ pub enum ClientAuthMode {
 pub struct Settings {
     /// The server certificate. Without it, only outgoing connections are possible.
     pub identity: Option<Identity>,
+    /// Another server certificate, for clients that request this server name (SNI).
+    pub named_identity: Option<(&'static str, Identity)>,
     /// The client certificate, if it differs from `identity`.
     pub client_identity: Option<Identity>,
     /// If set, `identity` is generated at startup unless it exists.
