@@ -52,6 +52,8 @@ join=$(grep -o 'join https.*' /run/n1.log)
 install -d -m700 -o holdfast -g holdfast /var/lib/holdfast
 holdfast $join $(member 2)
 HOLDFAST_PASSPHRASE=passphrase holdfast backup /run/backup
+[ -z "$(find /etc/holdfast ! -user root)" ]
+[ ! -e /var/lib/holdfast/etcdctl.env ]
 
 step "The image joins the cluster under containerd"
 containerd --root /run/containerd-root >/run/containerd.log 2>&1 &
@@ -61,7 +63,7 @@ image=$(sed -n 's/ *image: //p' /usr/share/holdfast/etcd-pod.yaml)
 ctr run --rm --net-host --cgroup '' "$image" n3 holdfast $join $(member 3) </dev/null >/run/n3.log 2>&1 &
 await grep -q "promoted to a voting member" /run/n3.log
 holdfast status
-export KUBECONFIG=/var/lib/holdfast/admin.kubeconfig
+export KUBECONFIG=/etc/holdfast/admin.kubeconfig
 sed 's/ADDRESS/10.0.0.9/; s/NAME/n9/; s/^  priority: .*//' /usr/share/holdfast/etcd-pod.yaml | kubectl create --dry-run=server -f -
 
 step "Prometheus finds all metrics of the alerts and the dashboard"
@@ -76,7 +78,7 @@ END
 # The metric of alarms exists only while one is active, so one is raised after all others have been found.
 await python3 "$here/prometheus.py" metrics /usr/share/holdfast/dashboard.json etcd_debugging_server_alarms
 kubectl create configmap written --from-literal=a=b
-. /var/lib/holdfast/etcdctl.env
+. /etc/holdfast/etcdctl.env
 curl -fsS --cacert "$ETCDCTL_CACERT" --cert "$ETCDCTL_CERT" --key "$ETCDCTL_KEY" https://10.0.0.2:2379/v3/maintenance/alarm \
   -d '{"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": "1"}' >/dev/null
 await python3 "$here/prometheus.py" metrics /usr/share/holdfast/dashboard.json

@@ -175,7 +175,10 @@ fn parse(
 /// Runs an invocation. Returns an error if a subcommand's arguments conflict.
 fn run(invocation: Invocation) -> Result<ExitCode, clap::Error> {
     Ok(match invocation {
-        Invocation::Node(config) => serve::run(*config),
+        Invocation::Node(config) => {
+            config.layout().check_managed_owner().map_err(usage_error)?;
+            serve::run(*config)
+        }
         Invocation::MarkdownHelp => print(&flags::markdown()),
         Invocation::Command(command) => match *command {
             Command::Cluster(command) => cluster::run(&command),
@@ -191,9 +194,7 @@ fn run(invocation: Invocation) -> Result<ExitCode, clap::Error> {
             Command::Dev(args) => dev::run(&args),
             Command::Envtest(args) => envtest::run(&args),
             Command::Status(args) => status::run(&args)?,
-            Command::Kubeconfig { data_dir } => {
-                kubeconfig::run(&Layout::find(data_dir.as_deref()).data_dir)
-            }
+            Command::Kubeconfig { data_dir } => kubeconfig::run(&Layout::find(data_dir.as_deref())),
             Command::Dump(args) => dump::run(&args),
             Command::Snapshot(command) => snapshot::run(&command)?,
             Command::Recover(args) => recover::run(&args),

@@ -1,11 +1,18 @@
 //! The files that `holdfast init` and `holdfast join` put in a data directory.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::pki::Pki;
+use crate::shell;
 
 /// The data directory of a member that root or systemd runs.
 pub(crate) const SYSTEM_DATA_DIR: &str = "/var/lib/holdfast";
+
+/// Holds that member's settings for kubectl and etcdctl. They can run commands, so the unit's user must not own them.
+pub(crate) const SYSTEM_CLIENT_DIR: &str = "/etc/holdfast";
+
+pub(crate) const ETCDCTL_ENV: &str = "etcdctl.env";
 
 /// The paths in a data directory.
 #[derive(Clone, Debug)]
@@ -64,7 +71,39 @@ impl Layout {
         self.data_dir.join("pki/encryption.yaml")
     }
 
-    pub(crate) fn etcdctl_file(&self) -> PathBuf {
-        self.data_dir.join("etcdctl.env")
+    pub(crate) fn is_system(&self) -> bool {
+        self.data_dir == Path::new(SYSTEM_DATA_DIR)
+    }
+
+    /// Returns the directory with the settings for kubectl and etcdctl.
+    pub(crate) fn client_dir(&self) -> &Path {
+        let system = Path::new(SYSTEM_CLIENT_DIR);
+        match self.is_system() && system.join(ETCDCTL_ENV).exists() {
+            true => system,
+            false => &self.data_dir,
+        }
+    }
+
+    /// Fails if this process is root and another user owns the directory. That user's links and settings would decide
+    /// what root writes or runs.
+    pub(crate) fn check_owner(&self) -> Result<(), String> {
+        match self.data_dir.metadata() {
+            Ok(found) if found.uid() != 0 && rustix::process::geteuid().is_root() => Err(format!(
+                "{0} belongs to another user, so root must not trust its files. Run this command as that user: \
+                 runuser -u $(stat -Lc%U {0}) -- {1} ...",
+                shell::path(&self.data_dir),
+                shell::program()
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Like [`Self::check_owner`], but accepts a directory that is used with etcd's flags: hardening guides for Kubernetes
+    /// give it to another user, while etcd runs as root.
+    pub(crate) fn check_managed_owner(&self) -> Result<(), String> {
+        if self.is_system() || self.is_initialized() {
+            return self.check_owner();
+        }
+        Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! The files that a member derives from the [`ClusterState`]. All functions block.
 
+use std::path::Path;
 use std::time::SystemTime;
 use std::{fs, io};
 
@@ -7,8 +8,8 @@ use holdfast_net::url::parse_host_port;
 
 use super::state::ClusterState;
 use crate::config::Config;
-use crate::config::layout::Layout;
-use crate::pki::kubeconfig::KUBECONFIG;
+use crate::config::layout::{ETCDCTL_ENV, Layout};
+use crate::pki::kubeconfig::{Credentials, KUBECONFIG};
 use crate::pki::write_if_changed;
 use crate::shell;
 
@@ -47,22 +48,39 @@ pub(crate) fn write(config: &Config, state: &ClusterState) -> io::Result<()> {
     etcd.ensure_join(now)?;
     etcd.ensure_admin("client", "root", now)?;
 
+    if layout.client_dir() != layout.data_dir {
+        return Ok(());
+    }
+    write_client_settings(config, state, &layout.data_dir, Credentials::Embedded)
+}
+
+/// Returns the administrator's kubeconfig, with a context for each member.
+pub(crate) fn kubeconfig(
+    config: &Config,
+    state: &ClusterState,
+    credentials: Credentials,
+) -> io::Result<String> {
+    let (own_name, own_url) = (config.store.name.as_str(), config.join_url());
+    let others = state.members.iter().filter(|(name, _)| *name != own_name);
+    let mut servers = vec![(own_name, own_url.as_str())];
+    servers.extend(others.map(|(name, member)| (name.as_str(), member.api_url.as_str())));
+    config.layout().api_pki().kubeconfig(&servers, credentials)
+}
+
+/// Writes the settings for kubectl and etcdctl.
+pub(crate) fn write_client_settings(
+    config: &Config,
+    state: &ClusterState,
+    directory: &Path,
+    credentials: Credentials,
+) -> io::Result<()> {
     if !config.listen_api_urls.is_empty() {
-        let own = config.join_url();
-        let others = state
-            .members
-            .iter()
-            .filter(|(name, _)| **name != store.name);
-        let others = others.map(|(name, member)| (name.as_str(), member.api_url.as_str()));
-        let servers: Vec<_> = [(store.name.as_str(), own.as_str())]
-            .into_iter()
-            .chain(others)
-            .collect();
         write_if_changed(
-            &layout.data_dir.join(KUBECONFIG),
-            &api.kubeconfig(&servers)?,
+            &directory.join(KUBECONFIG),
+            &kubeconfig(config, state, credentials)?,
         )?;
     }
+    let (store, etcd) = (&config.store, config.layout().etcd_pki());
     let client = etcd.identity("client");
     let settings = format!(
         "export ETCDCTL_ENDPOINTS={}\nexport ETCDCTL_CACERT={}\nexport ETCDCTL_CERT={}\nexport ETCDCTL_KEY={}\n",
@@ -77,5 +95,5 @@ pub(crate) fn write(config: &Config, state: &ClusterState) -> io::Result<()> {
         shell::path(&client.certificate),
         shell::path(&client.key),
     );
-    write_if_changed(&layout.etcdctl_file(), &settings)
+    write_if_changed(&directory.join(ETCDCTL_ENV), &settings)
 }

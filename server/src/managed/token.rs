@@ -41,8 +41,14 @@ impl FromStr for Token {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let parts: Vec<_> = text.trim().split('.').collect();
+        // A token from a server becomes part of a command that root pastes.
+        let hex_length = |part: &str| {
+            part.bytes()
+                .all(|byte| byte.is_ascii_hexdigit())
+                .then_some(part.len())
+        };
         match parts[..] {
-            [PREFIX, ca, id, secret] if [ca.len(), id.len(), secret.len()] == [64, 8, 32] => Ok(Self {
+            [PREFIX, ca, id, secret] if [ca, id, secret].map(hex_length) == [64, 8, 32].map(Some) => Ok(Self {
                 ca_fingerprint: ca.to_owned(),
                 id: id.to_owned(),
                 secret: secret.to_owned(),

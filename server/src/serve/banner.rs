@@ -6,7 +6,7 @@ use holdfast_net::tls::{ClientAuthMode, Settings};
 use holdfast_store::internal::version::HOLDFAST_VERSION;
 
 use crate::config::Config;
-use crate::config::layout::SYSTEM_DATA_DIR;
+use crate::config::layout::{ETCDCTL_ENV, SYSTEM_DATA_DIR};
 use crate::pki::kubeconfig::KUBECONFIG;
 use crate::shell;
 
@@ -54,7 +54,7 @@ pub(crate) fn managed(config: &Config) -> String {
         config.store.name,
         shell::path(&config.layout().config_file()),
         kubectl_commands(config),
-        shell::path(&config.layout().etcdctl_file()),
+        shell::path(&config.layout().client_dir().join(ETCDCTL_ENV)),
     )
 }
 
@@ -65,7 +65,7 @@ fn kubectl_commands(config: &Config) -> String {
         Some(url) if url.is_secure() => {
             let kubectl = format!(
                 "kubectl --kubeconfig {}",
-                shell::path(&config.store.data_dir.join(KUBECONFIG))
+                shell::path(&config.layout().client_dir().join(KUBECONFIG))
             );
             format!(
                 "  {kubectl} get namespaces\n  {kubectl} proxy    # then open http://127.0.0.1:8001/\n"

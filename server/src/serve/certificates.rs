@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use super::StartError;
 use crate::config::Config;
-use crate::pki::kubeconfig::KUBECONFIG;
+use crate::pki::kubeconfig::{Credentials, KUBECONFIG};
 use crate::pki::{JOIN_SERVER_NAME, Pki, write_if_changed};
 use crate::shell;
 
@@ -86,7 +86,10 @@ fn ensure_generated(config: &Config, mut address: SocketAddr) -> io::Result<()> 
     }
     names.push(address.ip().to_string());
     pki.ensure_api(&names, SystemTime::now())?;
-    let kubeconfig = pki.kubeconfig(&[("holdfast", &format!("https://{address}"))])?;
+    let kubeconfig = pki.kubeconfig(
+        &[("holdfast", &format!("https://{address}"))],
+        Credentials::Embedded,
+    )?;
     write_if_changed(&config.store.data_dir.join(KUBECONFIG), &kubeconfig)
 }
 

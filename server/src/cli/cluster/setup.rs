@@ -1,10 +1,10 @@
 //! Prepares the data directory of a new member, and starts the member.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -13,10 +13,11 @@ use holdfast_apiserver::storage::encryption::EncryptionConfig;
 
 use super::{Result, block_on, note, print};
 use crate::config::Config;
-use crate::config::layout::{Layout, SYSTEM_DATA_DIR};
+use crate::config::layout::{Layout, SYSTEM_CLIENT_DIR, SYSTEM_DATA_DIR};
 use crate::managed::state::ClusterState;
 use crate::managed::token::Token;
 use crate::managed::{client, files};
+use crate::pki::kubeconfig::Credentials;
 use crate::pki::write_if_changed;
 use crate::{serve, shell};
 
@@ -283,12 +284,15 @@ impl NewMember<'_> {
                 .recursive(true)
                 .mode(0o700)
                 .create(directory)?;
-            // systemd gives the files to the unit's user only if the directory has another owner.
-            if directory == Path::new(SYSTEM_DATA_DIR) && rustix::process::geteuid().is_root() {
-                std::os::unix::fs::chown(directory, Some(0), Some(0))?;
+            // From here on, nobody else can plant a link in the directory. systemd later gives all files to the unit's
+            // user, but only if the directory has another owner.
+            let handle = File::open(directory)?;
+            if self.layout.check_owner().is_err() {
+                std::os::unix::fs::fchown(&handle, Some(0), Some(0))?;
             }
-            File::create(&marker)?;
-            File::open(directory)?.sync_all()?;
+            if handle.metadata()?.uid() == rustix::process::geteuid().as_raw() {
+                handle.set_permissions(Permissions::from_mode(0o700))?;
+            }
             for path in entries(&self.layout)?
                 .iter()
                 .filter(|path| **path != marker)
@@ -298,7 +302,10 @@ impl NewMember<'_> {
                     false => fs::remove_file(path)?,
                 }
             }
-            io::Result::Ok(())
+            // The old marker may be a link.
+            let _ = fs::remove_file(&marker);
+            File::create_new(&marker)?;
+            handle.sync_all()
         };
         Ok(begin().map_err(|error| format!("cannot prepare {}: {error}", directory.display()))?)
     }
@@ -312,6 +319,9 @@ impl NewMember<'_> {
     ) -> Result<Config> {
         let (config, layout) = (self.config(settings)?, &self.layout);
         let write = || -> Result {
+            if layout.is_system() && rustix::process::geteuid().is_root() {
+                write_system_client_settings(&config, state)?;
+            }
             files::write(&config, state)?;
             if let Some(encryption) = encryption {
                 write_if_changed(&layout.encryption_file(), encryption)?;
@@ -334,6 +344,30 @@ impl NewMember<'_> {
         write()
             .map_err(|error| format!("cannot prepare {}: {error}", layout.data_dir.display()))?;
         Ok(config)
+    }
+}
+
+fn write_system_client_settings(config: &Config, state: &ClusterState) -> Result {
+    let directory = Path::new(SYSTEM_CLIENT_DIR);
+    let write = || {
+        if !directory.exists() {
+            fs::create_dir_all(directory)?;
+            // Whatever the umask, the unit's user must see that the files exist.
+            fs::set_permissions(directory, Permissions::from_mode(0o755))?;
+        }
+        files::write_client_settings(config, state, directory, Credentials::Paths)
+    };
+    match write() {
+        // A container has no unit, and keeps these files in the data directory.
+        Err(error)
+            if error.kind() == ErrorKind::ReadOnlyFilesystem
+                && !has_unit(&config.store.data_dir) =>
+        {
+            Ok(())
+        }
+        result => {
+            Ok(result.map_err(|error| format!("cannot write to {SYSTEM_CLIENT_DIR}: {error}"))?)
+        }
     }
 }
 

@@ -35,6 +35,7 @@ use std::time::{Duration, SystemTime};
 use holdfast_store::internal::storage::data_dir::{DataDirError, RecoveryDir};
 
 use self::inspect::{Decision, Inspection};
+use crate::config::layout::Layout;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -85,6 +86,7 @@ fn recover(args: &RecoverArgs) -> Result<(), BoxError> {
     let opened = if args.dry_run {
         RecoveryDir::inspect(data_dir)
     } else {
+        Layout::new(data_dir).check_managed_owner()?;
         RecoveryDir::open(data_dir)
     };
     let mut dir = opened.map_err(|error| match error {

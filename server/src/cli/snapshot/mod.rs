@@ -16,6 +16,7 @@ use self::status::OutputFormat;
 use super::connect::ConnectArgs;
 use super::usage_error;
 use crate::cli::format::format_bytes;
+use crate::config::layout::Layout;
 
 /// How often progress is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -49,7 +50,13 @@ pub(super) enum SnapshotCommand {
 pub(super) fn run(command: &SnapshotCommand) -> Result<ExitCode, clap::Error> {
     let result = match command {
         SnapshotCommand::Status { file, write_out } => status::run(file, *write_out),
-        SnapshotCommand::Restore(args) => restore::run(args, &args.config()?),
+        SnapshotCommand::Restore(args) => {
+            let config = args.config()?;
+            Layout::new(&config.data_dir)
+                .check_managed_owner()
+                .map_err(usage_error)?;
+            restore::run(args, &config)
+        }
         SnapshotCommand::Save { file, connect } => {
             let (urls, tls) = connect.resolve()?;
             let [url] = &urls[..] else {

@@ -1,6 +1,7 @@
 //! Clusters from `holdfast init` and `holdfast join`, used as an operator would.
 
 mod machine;
+mod service_user;
 
 use std::fs;
 use std::path::Path;

@@ -26,8 +26,10 @@ pub struct SelfSignedOptions {
 pub fn write_private_file(path: &Path, text: &str) -> io::Result<()> {
     // Members may share a directory.
     let part = path.with_added_extension(format!("{}.part", std::process::id()));
+    // A crash may have left the file behind. It is never reused, because it could also be a link.
+    let _ = fs::remove_file(&part);
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
+    options.write(true).create_new(true).mode(0o600);
     let mut file = options.open(&part)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
