@@ -875,9 +875,11 @@ fn the_compaction_mode_decides_the_unit_of_the_retention() {
         None
     );
     let api = "--listen-api-urls=https://127.0.0.1:6443";
-    assert_eq!(retention(&[api]), hours(1));
+    let default = Some(Retention::WithinQuota(Duration::from_secs(3600)));
+    assert_eq!(retention(&[api]), default);
+    assert_eq!(retention(&[api, &text("1h")]), hours(1));
     assert_eq!(retention(&[api, &text("0")]), None);
-    assert_eq!(retention(&[]), hours(1), "the Kubernetes API is enabled");
+    assert_eq!(retention(&[]), default, "the Kubernetes API is enabled");
     for (given, expected) in [
         ("0", None),
         ("0s", None),

@@ -216,7 +216,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "grpc-keepalive-timeout" Duration, "20s" Supported "Timeout of a keepalive ping.";
     "quota-backend-bytes" Int(i64::MIN, MAX), "0" Supported "Database size above which writes are rejected; 0 means 2 GiB, negative means no limit.";
     "auto-compaction-mode" Choice(&["periodic", "revision"]), "periodic" Supported "Unit of --auto-compaction-retention: time (periodic) or revisions.";
-    "auto-compaction-retention" Str, "0" Supported "History to retain: hours, a duration such as 30m, or revisions; 0 disables auto compaction. Defaults to 1h with the Kubernetes API.";
+    "auto-compaction-retention" Str, "0" Supported "History to retain: hours, a duration such as 30m, or revisions; 0 disables auto compaction. Defaults to 1h with the Kubernetes API, or less near the quota.";
 
     [Monitoring]
     "log-level" Choice(&["debug", "info", "warn", "error", "panic", "fatal"]), "info" Supported "Minimum level to log.";

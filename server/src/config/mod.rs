@@ -517,7 +517,7 @@ impl Config {
                 },
                 auto_compaction: match auto_compaction(values)? {
                     None if has_api && !values.is_set("auto-compaction-retention") => {
-                        Some(Retention::Time(DEFAULT_API_RETENTION))
+                        Some(Retention::WithinQuota(DEFAULT_API_RETENTION))
                     }
                     retention => retention,
                 },

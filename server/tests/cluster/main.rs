@@ -13,6 +13,7 @@ mod members;
 mod quorum_loss;
 mod recover;
 mod regions;
+mod retention;
 mod tls;
 mod upgrade;
 mod watches;

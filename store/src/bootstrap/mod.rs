@@ -35,6 +35,7 @@ use crate::raft::node::Node;
 use crate::raft::{self, RaftThread};
 use crate::runtime::rlimit::OpenFiles;
 use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
+use crate::storage::compactor::Retention;
 use crate::storage::data_dir::Identity;
 use crate::storage::databases::Databases;
 use crate::storage::disk_monitor::{self, DiskSpace};
@@ -125,6 +126,8 @@ impl PreparedMember {
         let exec: Arc<dyn WorkerExecutor> = Arc::new(ThreadExecutor::default());
         let write_gate = Arc::new(WriteGate {
             quota: Quota::new(config.quota_backend_bytes),
+            reclaim: matches!(config.auto_compaction, Some(Retention::WithinQuota(_)))
+                .then(Default::default),
             space: Arc::default(),
             fsync_latency: FsyncLatency::new(config.election_timeout),
         });

@@ -14,7 +14,8 @@
 //! - `membership`: reconciles the Raft configuration with the member table.
 //! - `apply`: the worker that owns the state machine. `flush`: the worker that makes its state durable.
 //! - `startup_check`: checks at startup that the state and the log are consistent.
-//! - `driver`: periodic maintenance, log purging and shutdown. `auto_compaction`, `defragment`: database maintenance.
+//! - `driver`: periodic maintenance, log purging and shutdown. `auto_compaction`, `reclaim`, `defragment`: database
+//!   maintenance.
 
 pub(crate) mod apply;
 mod auto_compaction;
@@ -42,6 +43,7 @@ pub mod node;
 mod proposer;
 mod read_index;
 mod read_queue;
+mod reclaim;
 mod snapshot_receiver;
 mod snapshot_sender;
 #[cfg(test)]

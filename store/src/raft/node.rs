@@ -219,7 +219,18 @@ impl Node {
             let alarms = &core.reader.view().alarms;
             alarms.is_active_for(AlarmType::Nospace, core.member_id)
         };
-        match core.write_gate.check(&op, &*core.engine, is_alarm_on) {
+        let gate = &core.write_gate;
+        let decision = match gate.check(&op, &*core.engine, is_alarm_on) {
+            WriteDecision::OverQuota if gate.reclaim.is_some() && !is_alarm_on() => {
+                let reclaimed = Box::pin(tokio::time::timeout(
+                    ctx.timeout,
+                    gate.check_after_reclaim(&op, &*core.engine),
+                ));
+                reclaimed.await.map_err(|_| NodeError::TooManyRequests)?
+            }
+            decision => decision,
+        };
+        match decision {
             WriteDecision::Accepted(reservation) => {
                 self.submit(ctx, sender, op, Some(reservation)).await
             }

@@ -327,9 +327,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     if let Some(retention) = options.auto_compaction {
         drop(R::spawn(super::auto_compaction::run(
             node.clone(),
-            clock,
             retention,
-            |time| R::sleep(time),
         )));
     }
     Ok(node)

@@ -3,17 +3,19 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const HOUR: Duration = Duration::from_secs(3600);
 /// How many times the revision is sampled per compaction interval.
 const SAMPLES_PER_INTERVAL: u32 = 10;
 /// The compaction interval in revision mode.
-const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
+pub(crate) const REVISIONS_INTERVAL: Duration = Duration::from_secs(300);
 
 /// How much history is retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Retention {
     /// The history of this duration.
     Time(Duration),
+    /// The history of this duration, or as much of it as fits in the quota.
+    WithinQuota(Duration),
     /// This many of the newest revisions.
     Revisions(i64),
 }
@@ -47,7 +49,7 @@ impl CompactionSchedule {
     /// Creates a schedule that starts at `now`.
     pub(crate) fn new(retention: Retention, now: Duration, revision: i64) -> Self {
         let (mode, step) = match retention {
-            Retention::Time(period) => {
+            Retention::Time(period) | Retention::WithinQuota(period) => {
                 let interval = period.min(HOUR);
                 let periodic = Periodic {
                     period,

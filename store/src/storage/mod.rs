@@ -12,5 +12,6 @@ pub mod gc;
 pub(crate) mod instrumented;
 pub mod peer_progress;
 pub(crate) mod quota;
+pub(crate) mod reclaim;
 pub(crate) mod scrub;
 pub(crate) mod write_gate;

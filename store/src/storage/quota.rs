@@ -63,6 +63,11 @@ impl Quota {
         }
     }
 
+    /// Returns the quota in bytes, if there is one.
+    pub(crate) fn limit(&self) -> Option<u64> {
+        self.limit.map(i64::unsigned_abs)
+    }
+
     /// Returns the database size as of the last refresh. It is never zero, because tools divide by it.
     pub fn size(&self) -> u64 {
         self.size.load(Ordering::Relaxed)

@@ -11,11 +11,14 @@ use holdfast_state::cluster::alarms::cost;
 use super::disk_monitor::{DiskSpace, SpaceLevel};
 use super::fsync_latency::FsyncLatency;
 use super::quota::{Quota, QuotaReservation};
+use super::reclaim::{Demand, Reclaim};
 
 /// Checks writes before they are proposed.
 pub struct WriteGate {
     /// The backend quota.
     pub quota: Quota,
+    /// Set if history gives way to writes at the quota.
+    pub reclaim: Option<Reclaim>,
     /// The free disk space.
     pub space: Arc<DiskSpace>,
     /// The WAL fsync latency.
@@ -38,6 +41,7 @@ impl Default for WriteGate {
     fn default() -> Self {
         Self {
             quota: Quota::new(-1),
+            reclaim: None,
             space: Arc::default(),
             fsync_latency: FsyncLatency::new(Duration::MAX),
         }
@@ -102,6 +106,29 @@ impl WriteGate {
             }
         }
         WriteDecision::OverQuota
+    }
+
+    /// Waits until a write that exceeded the quota fits, or until the live data is known to leave no room for it.
+    pub(crate) async fn check_after_reclaim(
+        &self,
+        op: &Op,
+        engine: &dyn StateEngine,
+    ) -> WriteDecision {
+        let (Some(reclaim), Some(limit)) = (&self.reclaim, self.quota.limit()) else {
+            return WriteDecision::OverQuota;
+        };
+        // Rewriting the database again and again for the last few bytes would only stall the writes.
+        let is_full = |live_bytes: u64| live_bytes + cost(op) >= limit - limit / 20;
+        let mut demand = Demand::Half;
+        loop {
+            let live_bytes = reclaim.request(demand).await;
+            match self.check(op, engine, || false) {
+                WriteDecision::OverQuota if !live_bytes.is_some_and(is_full) => {
+                    demand = Demand::All
+                }
+                decision => return decision,
+            }
+        }
     }
 }
 
