@@ -102,6 +102,24 @@ fn the_depth_limit_includes_managed_fields() {
 }
 
 #[test]
+fn yaml_responses_have_no_characters_that_yaml_forbids() {
+    let api = Api::shared();
+    let path = api.namespace("unprintable");
+    for padding in [0, 200_000] {
+        let text = ['\u{7f}', '\u{85}', '\u{9f}', '\u{2028}', '\u{ffff}'];
+        let mut object = config_map(&format!("a{padding}"));
+        object["data"]["padding"] = "a".repeat(padding).into();
+        for (index, character) in text.iter().enumerate() {
+            object["data"][index.to_string()] = format!("a{character}b").into();
+        }
+        api.create(&path, &object);
+        let list = api.send(&get(&path).accept(YAML));
+        assert_eq!(list.status, 200);
+        assert_eq!(list.text().matches(text).next(), None, "{padding}");
+    }
+}
+
+#[test]
 fn a_corrupt_object_is_deleted_only_with_the_option_and_its_verb() {
     let api = Api::start_with(&["--guard-registry=false".to_owned()]);
     let token = api.account("tenant");

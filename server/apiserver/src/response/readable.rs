@@ -44,6 +44,16 @@ pub(super) fn streamed_response(
     chunks: impl Iterator<Item = Result<Vec<u8>, Status>> + Send + 'static,
     output: &MediaTypeOptions,
 ) -> Response<Body> {
+    let is_yaml = output.encoding == Encoding::Yaml;
+    let chunks = chunks.map(move |chunk| {
+        chunk.map(|json| {
+            if is_yaml {
+                escape_for_yaml(&json)
+            } else {
+                json
+            }
+        })
+    });
     let pieces = chunks.flat_map(|chunk| match chunk {
         Ok(chunk) => chunk
             .chunks(PIECE_SIZE)
@@ -57,6 +67,20 @@ pub(super) fn streamed_response(
         media_type(output),
         pieces.map(move |piece| piece.map(|piece| indenter.indent(&piece))),
     )
+}
+
+/// Escapes the characters that JSON allows in strings, but that YAML rejects or takes for line breaks.
+fn escape_for_yaml(json: &[u8]) -> Vec<u8> {
+    let mut out = String::with_capacity(json.len());
+    for character in String::from_utf8_lossy(json).chars() {
+        match u32::from(character) {
+            code @ (0x7f..=0x9f | 0x2028 | 0x2029 | 0xfffe | 0xffff) => {
+                out += &format!("\\u{code:04x}")
+            }
+            _ => out.push(character),
+        }
+    }
+    out.into_bytes()
 }
 
 /// Indents compact JSON that arrives in pieces.
