@@ -6,15 +6,17 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 
 use crate::node::{READY, command};
+use crate::partition::PartitionProxy;
 use crate::{Node, eventually, free_port, holdfast, http};
 
-/// The names of the members, by index.
+/// The names of the first three members, by index.
 pub const NAMES: [&str; 3] = ["a", "b", "c"];
+const ALL_NAMES: [&str; 5] = [NAMES[0], NAMES[1], NAMES[2], "d", "e"];
 
 /// The last object that the Kubernetes API creates at its first start.
 const BOOTSTRAPPED: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 
-/// Up to three members. They keep their addresses over restarts, and are killed when the cluster is dropped.
+/// Up to five members. They keep their addresses over restarts, and are killed when the cluster is dropped.
 ///
 /// A change to a public field takes effect when a member is next started.
 pub struct Cluster {
@@ -32,6 +34,7 @@ pub struct Cluster {
     pub flags: Vec<Vec<String>>,
     /// Holds the data directories.
     pub dir: TempDir,
+    proxy: Option<PartitionProxy>,
 }
 
 impl Cluster {
@@ -46,6 +49,7 @@ impl Cluster {
             apis: Vec::new(),
             flags: vec![Vec::new(); members],
             dir: TempDir::new().unwrap(),
+            proxy: None,
         };
         cluster.election_timeout(3000)
     }
@@ -71,6 +75,32 @@ impl Cluster {
         let address = |_| format!("127.0.0.1:{}", free_port());
         self.apis = self.indexes().map(address).collect();
         self.flag("--insecure-peers")
+    }
+
+    /// Routes all traffic between members through a proxy, which [`Self::partition`] needs.
+    #[must_use]
+    pub fn partitionable(mut self) -> Self {
+        let proxy = PartitionProxy::new();
+        for (index, url) in self.peers.iter().enumerate() {
+            let (scheme, advertised) = url.split_once("://").unwrap();
+            let listening = ([127, 0, 0, 1], free_port()).into();
+            proxy.forward(advertised, index, listening);
+            self.flags[index].push(format!("--listen-peer-urls={scheme}://{listening}"));
+        }
+        self.proxy = Some(proxy);
+        self
+    }
+
+    /// Stops all traffic between these members and the others, without closing connections. Clients still reach every
+    /// member. Replaces any earlier partition.
+    pub fn partition(&self, side: &[usize]) {
+        let proxy = self.proxy.as_ref().expect("the cluster is partitionable");
+        proxy.partition(side);
+    }
+
+    /// Ends the partition. Connections that are still open deliver what was sent in the meantime.
+    pub fn heal(&self) {
+        self.partition(&[]);
     }
 
     /// Starts all members, and waits until they are ready.
@@ -99,13 +129,13 @@ impl Cluster {
 
     /// Like [`Self::launch`], with additional flags. `wrapper` is a command that execs the member.
     pub fn launch_with_wrapper(&self, wrapper: &[&str], index: usize, flags: &[&str]) -> Node {
-        let members = NAMES.iter().zip(&self.peers);
+        let members = ALL_NAMES.iter().zip(&self.peers);
         let members: Vec<_> = members.map(|(name, url)| format!("{name}={url}")).collect();
         let mut command = command(wrapper, &self.program);
         command
             .args([
                 "--name",
-                NAMES[index],
+                ALL_NAMES[index],
                 "--initial-cluster",
                 &members.join(","),
             ])
@@ -116,12 +146,16 @@ impl Cluster {
         }
         let member_flags = self.flags[index].iter().map(String::as_str);
         let flags: Vec<_> = member_flags.chain(flags.iter().copied()).collect();
-        Node::serve(
+        let node = Node::serve(
             &mut command,
             &self.path(index),
             &self.clients[index],
             &flags,
-        )
+        );
+        if let Some(proxy) = &self.proxy {
+            proxy.set_pid(index, node.pid());
+        }
+        node
     }
 
     /// Waits until a member serves clients.
@@ -154,7 +188,7 @@ impl Cluster {
 
     /// The data directory of a member.
     pub fn path(&self, index: usize) -> PathBuf {
-        self.dir.path().join(NAMES[index])
+        self.dir.path().join(ALL_NAMES[index])
     }
 
     /// Waits until a running member reports itself as the leader, and returns its index. Requires plaintext client

@@ -9,6 +9,7 @@ pub mod fault;
 pub mod fuzz;
 pub mod http;
 mod node;
+mod partition;
 mod ports;
 mod programs;
 #[cfg(feature = "raw")]
