@@ -47,7 +47,7 @@ part_browser() {
 # Third-party client libraries.
 part_clients() {
   .ci/tools.sh clients
-  tests --test api --test cluster -- --ignored operators:: kube_apiservers_storage
+  tests --test api --test cluster -- --ignored operators:: client_go_informer kube_apiservers_storage
   HOLDFAST_BIN=$holdfast cargo test --locked --manifest-path server/tests/operators/etcd_client/Cargo.toml --target-dir target/etcd-client
 }
 

@@ -26,12 +26,13 @@ renewal-unconfirmed   simulation multi_node::paused_leader_confirms_leadership r
 revision-skipped      watch      $watch   events are missing
 events-repeated       watch      $watch   were duplicated
 overflow-lost         watch      $watch   events are missing|before all events were delivered
+cut-off-unnoticed     api        partitions::an_isolated_follower the watch should end
 "
 
 # Some mutants need a rare combination of faults.
 export SEEDS=300
 cargo_test() { cargo test --workspace --locked --features holdfast-state/mutants "$@"; }
-cargo_test --no-run --test simulation --test watch
+cargo_test --no-run --test simulation --test watch --test api
 logs=target/mutants
 mkdir -p "$logs"
 status=0

@@ -219,6 +219,10 @@ impl Storage for NodeStorage {
         self.node.status().has_leader
     }
 
+    fn cut_off(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.node.cut_off()
+    }
+
     fn now(&self) -> i64 {
         i64::try_from(self.node.wall_ms() / 1000).unwrap_or(i64::MAX)
     }

@@ -23,6 +23,12 @@ pub(crate) fn resource_version_too_large(requested: i64, current: i64) -> Status
     .with_retry_after(1)
 }
 
+/// The error for a read on a member that is cut off from the cluster.
+pub(crate) fn cut_off() -> Status {
+    let message = "this member has no quorum or cannot apply its log, so its data may be stale; try another member";
+    Status::new(Reason::ServiceUnavailable, message).with_retry_after(1)
+}
+
 /// Returns the error for an unreadable database. The member logs the cause and stops.
 pub(crate) fn storage_unreadable() -> Status {
     Status::new(

@@ -1,7 +1,6 @@
 //! Routes the requests of a client port to the gRPC services or the HTTP handler.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody, Serve};
@@ -15,9 +14,6 @@ use crate::dispatch::dispatch;
 use crate::grpc::GrpcBody;
 use crate::http::HttpHandler;
 use crate::service::{Options, Service};
-
-/// The number of consecutive checks without a leader after which streams are canceled.
-const MAX_NO_LEADER_CHECKS: u32 = 3;
 
 /// Serves gRPC and HTTP on `--listen-client-urls`. There is one per node, shared by all connections.
 pub struct Router {
@@ -39,40 +35,6 @@ impl Router {
     ) -> Arc<Self> {
         let service = Service::new(member, authenticator, options, stopping);
         Arc::new(Self { service, http })
-    }
-
-    /// Returns a task that cancels the streams that require a leader while this member has none. The task exits when
-    /// the router is dropped.
-    ///
-    /// Reopening a stream costs more than retrying a request. As in etcd, streams are therefore only canceled after
-    /// three consecutive checks without a leader, one election timeout apart.
-    pub fn monitor_leader(
-        self: &Arc<Self>,
-        election_timeout: Duration,
-    ) -> impl Future<Output = ()> + use<> {
-        let router = Arc::downgrade(self);
-        async move {
-            let mut failed_checks = 0;
-            loop {
-                tokio::time::sleep(election_timeout).await;
-                let Some(router) = router.upgrade() else {
-                    return;
-                };
-                if router.service.node.status().has_leader {
-                    failed_checks = 0;
-                    continue;
-                }
-                failed_checks += 1;
-                if failed_checks >= MAX_NO_LEADER_CHECKS {
-                    router.service.leader_loss.notify();
-                }
-                if failed_checks == MAX_NO_LEADER_CHECKS {
-                    tracing::warn!(
-                        "no leader for three election timeouts: canceling the streams that require a leader"
-                    );
-                }
-            }
-        }
     }
 
     /// Serves a non-gRPC request. The future is boxed to keep the tasks of gRPC streams small.

@@ -32,6 +32,7 @@ use holdfast_store::internal::auth::registry_guard::{self, Enforcement};
 use holdfast_store::internal::bootstrap::{
     PreparedMember, RunningMember, StartError as MemberError, bind,
 };
+use holdfast_store::internal::raft::monitor_quorum;
 use holdfast_store::internal::raft::node::Node;
 use holdfast_store::internal::runtime::rlimit::{self, OpenFiles};
 use holdfast_store::internal::storage::data_dir::DataDirError;
@@ -261,7 +262,11 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         stop_rx,
     );
     let shards = Shards::start(config.client_shards)?;
-    shards.handles()[0].spawn(service.monitor_leader(config.store.election_timeout));
+    shards.handles()[0].spawn(monitor_quorum(
+        node.clone(),
+        config.store.election_timeout,
+        config.store.request_timeout,
+    ));
     shards.handles()[0].spawn(certificates::monitor_expiry(tls_configs));
     let parts = apiserver::Parts {
         auth: api_auth,

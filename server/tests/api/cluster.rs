@@ -259,11 +259,6 @@ fn requests_without_a_leader_get_503_with_retry_after() {
         response.assert_error_contains(503, "ServiceUnavailable", "");
         assert!(response.header("retry-after").is_some());
     }
-    // Reads that allow stale data are served locally.
-    for path in [CONFIG_MAPS.to_owned(), format!("{CONFIG_MAPS}/before")] {
-        let old = cluster.send(survivor, &get(format!("{path}?resourceVersion=0")));
-        old.ok(200);
-    }
     assert_eq!(cluster.send(survivor, &get("/readyz")).status, 500);
     assert_eq!(cluster.send(survivor, &get("/livez")).status, 200);
 

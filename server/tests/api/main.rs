@@ -29,6 +29,7 @@ mod manifests;
 mod mutate;
 mod negotiation;
 mod operators;
+mod partitions;
 mod pki;
 mod protobuf;
 mod protobuf_responses;

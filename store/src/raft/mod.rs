@@ -11,6 +11,7 @@
 //! - `snapshot_sender`, `snapshot_receiver`: snapshot transfer. `log_pins`: retains the log meanwhile.
 //! - `health`: the leader's view of its peers. `lease`: keep-alives and expiry.
 //! - `leadership`: leadership transfer. `connectivity`: makes a partly unreachable leader step down.
+//! - `quorum_monitor`: detects that this member is cut off from the cluster.
 //! - `membership`: reconciles the Raft configuration with the member table.
 //! - `apply`: the worker that owns the state machine. `flush`: the worker that makes its state durable.
 //! - `startup_check`: checks at startup that the state and the log are consistent.
@@ -41,6 +42,7 @@ mod membership;
 mod network;
 pub mod node;
 mod proposer;
+mod quorum_monitor;
 mod read_index;
 mod read_queue;
 mod reclaim;
@@ -62,6 +64,7 @@ mod wire;
 pub(crate) use core::Core;
 
 pub use error::StartError;
+pub use quorum_monitor::monitor_quorum;
 pub use start::{BootstrapMode, NodeOptions, start};
 pub(crate) use state_machine::StateMachineAdapter;
 pub(crate) use thread::RaftThread;

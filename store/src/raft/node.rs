@@ -20,6 +20,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::{Access, Caller as ResolvedCaller};
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{Auth, CommandResponse, Reader, StateEngine, View};
+use tokio::sync::watch;
 
 use super::{Core, feature_level};
 use crate::auth::{Caller, Sessions};
@@ -117,6 +118,7 @@ pub struct Node {
 struct Inner {
     core: Arc<Core>,
     control: Arc<dyn Control>,
+    cut_off: watch::Sender<bool>,
 }
 
 impl Node {
@@ -129,7 +131,11 @@ impl Node {
             }
         });
         Self {
-            inner: Arc::new(Inner { core, control }),
+            inner: Arc::new(Inner {
+                core,
+                control,
+                cut_off: watch::Sender::new(false),
+            }),
         }
     }
 
@@ -445,6 +451,21 @@ impl Node {
     /// The node's status.
     pub fn status(&self) -> NodeStatus {
         self.inner.control.status()
+    }
+
+    /// Returns whether this member has been unable to follow the cluster for longer than an election takes. Always
+    /// false unless [`monitor_quorum`](super::monitor_quorum) runs.
+    pub fn is_cut_off(&self) -> bool {
+        *self.inner.cut_off.borrow()
+    }
+
+    /// Returns a channel with the value of [`Self::is_cut_off`].
+    pub fn cut_off(&self) -> watch::Receiver<bool> {
+        self.inner.cut_off.subscribe()
+    }
+
+    pub(super) fn set_cut_off(&self, is_cut_off: bool) {
+        self.inner.cut_off.send_replace(is_cut_off);
     }
 
     /// Returns whether this member is a learner, which does not vote and serves few requests.

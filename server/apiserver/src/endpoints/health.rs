@@ -83,7 +83,9 @@ fn format_report(endpoint: &str, results: &[(&str, bool)]) -> String {
     for (check, is_healthy) in results {
         text += &match (*is_healthy, *check) {
             (true, check) => format!("[+]{check} ok\n"),
-            (false, "etcd") => "[-]etcd failed: the cluster has no leader\n".to_owned(),
+            (false, "etcd") => {
+                "[-]etcd failed: this member has no leader, or cannot follow it\n".to_owned()
+            }
             (false, check) => {
                 format!("[-]{check} failed: the bootstrap objects do not exist yet\n")
             }

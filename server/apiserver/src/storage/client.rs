@@ -35,6 +35,7 @@ const MAX_AUTHOR_BYTES: usize = 256;
 #[derive(Clone)]
 pub(crate) struct StorageClient {
     backend: Arc<dyn Storage>,
+    cut_off: tokio::sync::watch::Receiver<bool>,
     /// The maximum size of a transaction.
     pub(crate) max_bytes: usize,
     leases: Arc<LeaseManager>,
@@ -45,6 +46,7 @@ pub(crate) struct StorageClient {
 impl StorageClient {
     pub(crate) fn new(backend: Arc<dyn Storage>, max_bytes: usize) -> Self {
         Self {
+            cut_off: backend.cut_off(),
             backend,
             max_bytes,
             leases: Arc::default(),
@@ -66,8 +68,20 @@ impl StorageClient {
         self.backend.is_leader()
     }
 
+    /// Returns whether this member knows of a leader, and is not cut off.
     pub(crate) fn has_leader(&self) -> bool {
-        self.backend.has_leader()
+        self.backend.has_leader() && !self.is_cut_off()
+    }
+
+    /// See [`Storage::cut_off`].
+    pub(crate) fn is_cut_off(&self) -> bool {
+        *self.cut_off.borrow()
+    }
+
+    /// Resolves when this member is cut off, or has stopped.
+    pub(crate) fn until_cut_off(&self) -> impl Future<Output = ()> + use<> {
+        let mut cut_off = self.cut_off.clone();
+        async move { drop(cut_off.wait_for(|is_cut_off| *is_cut_off).await) }
     }
 
     /// Returns the create revision and the mod revision of a key.

@@ -75,6 +75,10 @@ pub trait Storage: Send + Sync {
     /// Returns whether this member knows of a leader.
     fn has_leader(&self) -> bool;
 
+    /// Returns a channel that is true while this member is cut off: it has been unable to follow the cluster for longer
+    /// than an election takes, so its watches may be missing changes.
+    fn cut_off(&self) -> tokio::sync::watch::Receiver<bool>;
+
     /// Returns the wall-clock time in seconds since the Unix epoch.
     fn now(&self) -> i64;
 

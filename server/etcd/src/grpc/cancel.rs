@@ -1,4 +1,4 @@
-//! Cancels streams at the client's deadline and, if they require a leader, when the member has lost its leader.
+//! Cancels streams at the client's deadline and, if they require a leader, when the member is cut off.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,22 +10,6 @@ use tokio::sync::watch;
 
 use super::{Status, status};
 
-/// Notifies the streams that require a leader that there is none.
-pub(crate) struct LeaderLossNotifier(watch::Sender<()>);
-
-impl Default for LeaderLossNotifier {
-    fn default() -> Self {
-        Self(watch::Sender::new(()))
-    }
-}
-
-impl LeaderLossNotifier {
-    /// Cancels all open streams that require a leader.
-    pub(crate) fn notify(&self) {
-        self.0.send_replace(());
-    }
-}
-
 /// A response stream that fails when `end` completes.
 pub(crate) struct Cancellable<S> {
     chunks: S,
@@ -33,19 +17,16 @@ pub(crate) struct Cancellable<S> {
 }
 
 impl<S> Cancellable<S> {
-    /// Cancels `chunks` after `timeout` and, if `require_leader`, at the next notification of `leader_loss`. Must be
-    /// called on the connection's runtime.
+    /// Cancels `chunks` after `timeout`, or when `cut_off` is true. Must be called on the connection's runtime.
     pub(crate) fn new(
         chunks: S,
         timeout: Option<Duration>,
-        leader_loss: &LeaderLossNotifier,
-        require_leader: bool,
+        cut_off: Option<watch::Receiver<bool>>,
     ) -> Self {
-        let leader_lost = require_leader.then(|| leader_loss.0.subscribe());
         let leader_lost = async move {
             // If the sender was dropped, the service is shutting down and the stream is about to end anyway.
-            if let Some(mut leader_lost) = leader_lost
-                && leader_lost.changed().await.is_ok()
+            if let Some(mut cut_off) = cut_off
+                && cut_off.wait_for(|is_cut_off| *is_cut_off).await.is_ok()
             {
                 return status::NO_LEADER;
             }
@@ -100,15 +81,15 @@ mod tests {
 
     #[tokio::test]
     async fn leader_loss_cancels_only_require_leader_streams_and_deadlines_cancel_any() {
-        let leader_loss = LeaderLossNotifier::default();
+        let cut_off = watch::Sender::new(false);
         let (short, long) = (Duration::from_millis(1), Duration::from_secs(600));
         let streams = [
-            Cancellable::new(stream::pending(), None, &leader_loss, true),
-            Cancellable::new(stream::pending(), Some(long), &leader_loss, true),
-            Cancellable::new(stream::pending(), None, &leader_loss, false),
-            Cancellable::new(stream::pending(), Some(short), &leader_loss, false),
+            Cancellable::new(stream::pending(), None, Some(cut_off.subscribe())),
+            Cancellable::new(stream::pending(), Some(long), Some(cut_off.subscribe())),
+            Cancellable::new(stream::pending(), None, None),
+            Cancellable::new(stream::pending(), Some(short), None),
         ];
-        leader_loss.notify();
+        cut_off.send_replace(true);
         let status = |code, message: &str| Some((code, message.to_owned()));
         let leader_lost = status(Code::Unavailable, "etcdserver: no leader");
         let deadline = status(Code::DeadlineExceeded, "context deadline exceeded");
@@ -119,16 +100,5 @@ mod tests {
         {
             assert_eq!(end(stream).await, expected);
         }
-        // A notification does not affect streams that are opened later.
-        assert_eq!(
-            end(Cancellable::new(
-                stream::pending(),
-                None,
-                &leader_loss,
-                true
-            ))
-            .await,
-            None
-        );
     }
 }

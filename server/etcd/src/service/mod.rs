@@ -27,7 +27,7 @@ use tonic::Code;
 
 use crate::authentication::{Authenticator, ConnectionAuth};
 use crate::grpc::backpressure::MemoryBudget;
-use crate::grpc::cancel::{Cancellable, LeaderLossNotifier};
+use crate::grpc::cancel::Cancellable;
 use crate::grpc::codec::ResponseStream;
 use crate::grpc::metrics::MethodMetrics;
 use crate::grpc::{
@@ -85,8 +85,6 @@ pub(crate) struct Service {
     pub(crate) defragmenter: Defragmenter,
     /// Limits the snapshots in progress.
     pub(crate) snapshots: Arc<Semaphore>,
-    /// Cancels the streams that require a leader.
-    pub(crate) leader_loss: LeaderLossNotifier,
     pub(crate) authenticator: Authenticator,
 }
 
@@ -292,7 +290,6 @@ impl Service {
             range_memory: Arc::new(MemoryBudget::new(RANGE_MEMORY_KIB)),
             defragmenter: Defragmenter::default(),
             snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),
-            leader_loss: LeaderLossNotifier::default(),
             authenticator,
         }
     }
@@ -420,7 +417,10 @@ impl Service {
         for (name, value) in headers {
             match name.as_str() {
                 "grpc-timeout" => timeout = value.to_str().ok().and_then(parse_timeout),
-                HAS_LEADER if value == "true" && !self.node.status().has_leader => {
+                HAS_LEADER
+                    if value == "true"
+                        && (!self.node.status().has_leader || self.node.is_cut_off()) =>
+                {
                     return Err(status::NO_LEADER);
                 }
                 "token" => token = token.or(Some(value)),
@@ -464,7 +464,8 @@ impl Service {
         };
         let call = call.into_owned();
         if timeout.is_some() || require_leader {
-            let cancellable = Cancellable::new(chunks, timeout, &self.leader_loss, require_leader);
+            let cancellable =
+                Cancellable::new(chunks, timeout, require_leader.then(|| self.node.cut_off()));
             codec::streaming_response(cancellable, call)
         } else {
             codec::streaming_response(chunks, call)

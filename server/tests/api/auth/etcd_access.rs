@@ -209,28 +209,33 @@ fn a_member_without_a_leader_serves_no_secrets() {
         .ok(201);
     let version = created["metadata"]["resourceVersion"].as_str().unwrap();
     cluster.nodes.truncate(1);
+    let endpoint = &cluster.apis[0];
     let status = |path: String| {
-        Connection::open(&cluster.apis[0])
+        Connection::open(endpoint)
             .unwrap()
             .call(&get(path))
             .unwrap()
             .status
     };
-    assert_eq!(status(format!("{CONFIG_MAPS}?resourceVersion=0")), 200);
-    eventually("without a leader", || status(format!("{SECRETS}/s")) != 200);
-    for query in [
+    let queries = [
         "/s?resourceVersion=0".to_owned(),
         "?resourceVersion=0".to_owned(),
         format!("/s?resourceVersion={version}"),
         format!("?resourceVersion={version}&resourceVersionMatch=Exact"),
         "?watch=1&resourceVersion=0&timeoutSeconds=1".to_owned(),
         "?watch=1&resourceVersion=1&timeoutSeconds=1".to_owned(),
-    ] {
-        assert!(
-            matches!(status(format!("{SECRETS}{query}")), 503 | 504),
-            "{query}"
-        );
-    }
+    ];
+    // All at once, because the member soon refuses to read any resource.
+    std::thread::scope(|scope| {
+        for query in queries {
+            scope.spawn(move || {
+                assert!(
+                    matches!(status(format!("{SECRETS}{query}")), 503 | 504),
+                    "{query}"
+                )
+            });
+        }
+    });
 }
 
 #[test]

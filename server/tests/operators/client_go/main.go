@@ -33,6 +33,7 @@ var tasks = map[string]func(*session) error{
 	"conflicts":  conflicts,
 	"lists":      lists,
 	"informers":  informers,
+	"failover":   failover,
 	"controller": controller,
 	"election":   election,
 	"discovery":  discover,

@@ -29,6 +29,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coalesce::Coalescing;
 use futures_util::future::BoxFuture;
+use http::header::CONNECTION;
 use http::{Request, Response, StatusCode};
 use hyper::rt::Executor;
 use hyper::service::service_fn;
@@ -42,7 +43,7 @@ pub use socket::{AllowedSchemes, BoundAddress, Socket};
 use socket::{DetachedStream, Listening, RawStream};
 use tokio::io::AsyncBufReadExt as _;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
@@ -250,7 +251,7 @@ fn sniff(first: &[u8]) -> Option<Protocol> {
 
 /// A request handler.
 pub trait Serve: Send + Sync + 'static {
-    /// Handles one request.
+    /// Handles one request. A response with `Connection: close` closes the connection gracefully; HTTP/2 sends GOAWAY.
     fn respond(
         &self,
         peer: &Peer,
@@ -459,7 +460,13 @@ async fn serve(
         peer,
     } = accepted.inspect_err(|error| shared.log_rejection(error, address))?;
     let upgrade = Arc::new(PendingUpgrade::default());
-    let connection = Arc::new((shared.service.clone(), peer, upgrade.clone()));
+    let go_away = Arc::new(Notify::new());
+    let connection = Arc::new((
+        shared.service.clone(),
+        peer,
+        upgrade.clone(),
+        go_away.clone(),
+    ));
     let (budget, state) = (shared.budget.clone(), slot.state.clone());
     let service = service_fn(move |request| {
         let connection = connection.clone();
@@ -467,13 +474,21 @@ async fn serve(
         let mut request = RequestBody::wrap(request, &budget);
         let on_upgrade = request.extensions_mut().remove();
         async move {
-            let (service, peer, upgrade) = &*connection;
+            let (service, peer, upgrade, go_away) = &*connection;
             let mut response = if busy.exceeds_limit() {
                 too_many_requests()
             } else {
                 service.respond(peer, request).await
             };
             upgrade.take_handler(on_upgrade, response.body_mut());
+            if protocol == Protocol::Http2
+                && response
+                    .headers()
+                    .get(CONNECTION)
+                    .is_some_and(|value| value == "close")
+            {
+                go_away.notify_one();
+            }
             Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, busy)))
         }
     });
@@ -498,7 +513,9 @@ async fn serve(
                     .keep_alive_timeout(options.keepalive_timeout)
                     .auto_date_header(false)
                     .serve_connection(TokioIo::new(stream), service);
-                serve_until(shutdown, served, |served| served.graceful_shutdown())
+                serve_until(shutdown, &go_away, served, |served| {
+                    served.graceful_shutdown()
+                })
             };
             Coalescing::run(stream, work).await?
         }
@@ -509,7 +526,10 @@ async fn serve(
                 .max_buf_size(MAX_HEADER_BYTES as usize)
                 .serve_connection(TokioIo::new(stream), service)
                 .with_upgrades();
-            serve_until(shutdown, served, |served| served.graceful_shutdown()).await?;
+            serve_until(shutdown, &go_away, served, |served| {
+                served.graceful_shutdown()
+            })
+            .await?;
             Ok(upgrade.serve(slot, shared.stop.clone()).await?)
         }
     }
@@ -556,17 +576,22 @@ fn too_many_requests() -> Response<Body> {
 }
 
 /// Serves a connection until it closes or `shutdown` resolves. On eviction, `shutdown` returns the connection's state,
-/// and only a connection with requests in progress gets time to finish.
+/// and only a connection with requests in progress gets time to finish. After `go_away`, it accepts no more requests,
+/// and can still be evicted.
 async fn serve_until<C: Future<Output = hyper::Result<()>>>(
     shutdown: impl Future<Output = Option<&ConnectionState>>,
+    go_away: &Notify,
     served: C,
-    finish: impl FnOnce(Pin<&mut C>),
+    finish: impl Fn(Pin<&mut C>),
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let mut served = pin!(served);
-    let state = tokio::select! {
-        biased;
-        ended = served.as_mut() => return Ok(ended?),
-        state = shutdown => state,
+    let (mut served, mut shutdown) = (pin!(served), pin!(shutdown));
+    let state = loop {
+        tokio::select! {
+            biased;
+            ended = served.as_mut() => return Ok(ended?),
+            state = shutdown.as_mut() => break state,
+            () = go_away.notified() => finish(served.as_mut()),
+        }
     };
     if state.is_some_and(ConnectionState::is_aborted) {
         return Ok(());

@@ -12,7 +12,8 @@ use holdfast_machinery::auth::{Attributes, UserInfo};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody};
-use http::{Response, StatusCode};
+use http::header::CONNECTION;
+use http::{HeaderValue, Response, StatusCode};
 
 use super::Handler;
 use super::handlers::LazyBody;
@@ -100,6 +101,12 @@ impl Handler {
             _ => response::status(&error, negotiation::prefers_protobuf_errors(&info.headers)),
         });
         response::add_warnings(&mut response, &context.error_warnings);
+        // Only on a new connection can a load balancer send the client's retry to another member.
+        if response.status() >= StatusCode::BAD_REQUEST && self.storage.is_cut_off() {
+            response
+                .headers_mut()
+                .insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         // IDs never repeat. Marking the header as sensitive keeps it out of the HPACK table.
         let mut id = info.id.clone();
         id.set_sensitive(true);

@@ -84,6 +84,9 @@ impl Registry {
         resource: &ApiResource,
         freshness: Freshness,
     ) -> Result<(), Status> {
+        if self.storage.is_cut_off() {
+            return Err(error::cut_off());
+        }
         if freshness == Freshness::MostRecent || strategy_for(resource).requires_consistent_read() {
             self.storage.read_barrier().await?;
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{ErrorType, FieldError, Status};
 use holdfast_machinery::printers;
@@ -279,6 +279,8 @@ impl Registry {
             let lines = budget.try_reserve_events(watch.next().await?)?;
             Some((Ok(http_body::Frame::data(lines)), (watch, budget)))
         });
+        // There is no error event, which would make an informer relist. It resumes, and is then sent to another member.
+        let frames = frames.take_until(self.storage.until_cut_off());
         let mut response = Response::new(Body::Other(Box::pin(StreamBody::new(frames))));
         response::add_warnings(&mut response, warning.as_slice());
         let headers = response.headers_mut();

@@ -216,6 +216,10 @@ impl Storage for EncryptedStorage {
         self.inner.has_leader()
     }
 
+    fn cut_off(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.inner.cut_off()
+    }
+
     fn now(&self) -> i64 {
         self.inner.now()
     }

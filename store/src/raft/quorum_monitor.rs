@@ -1,0 +1,59 @@
+//! Detects that a member is *cut off*: for longer than an election takes, it has been unable to follow the cluster.
+//!
+//! Knowing a leader is not enough. A leader without a quorum still sends heartbeats to the followers on its side of a
+//! partition, and a follower with a stalled disk still receives them. So the monitor probes with read barriers.
+
+use std::time::Duration;
+
+use holdfast_state::mutant;
+
+use super::node::{Node, RequestContext};
+use crate::types::NodeError;
+
+/// A member is cut off after this many consecutive failures. Each probe waits two election timeouts for a quorum.
+const MAX_FAILED_PROBES: u32 = 2;
+
+/// Keeps [`Node::cut_off`] up to date until the node stops.
+pub async fn monitor_quorum(node: Node, election_timeout: Duration, request_timeout: Duration) {
+    let mut failures: u32 = 0;
+    loop {
+        if failures == 0 {
+            tokio::time::sleep(election_timeout).await;
+        }
+        let applied_index = node.status().applied_index;
+        let is_alone = node.reader().view().members.iter().count() == 1;
+        let probe = match is_alone {
+            true => Ok(()),
+            false => {
+                node.read_barrier(&RequestContext::new(request_timeout))
+                    .await
+            }
+        };
+        failures = match probe {
+            // A member that applies entries is slow, but its watches make progress.
+            Err(NodeError::Timeout) if node.status().applied_index > applied_index => 0,
+            Err(NodeError::NoLeader | NodeError::LeaderChanged | NodeError::Timeout) => {
+                failures.saturating_add(1)
+            }
+            Err(NodeError::TooManyRequests) => {
+                tokio::time::sleep(election_timeout).await;
+                failures
+            }
+            Err(_) => return,
+            Ok(()) => 0,
+        };
+        let is_cut_off = failures >= MAX_FAILED_PROBES && !mutant::is_enabled("cut-off-unnoticed");
+        if is_cut_off == node.is_cut_off() {
+            continue;
+        }
+        node.set_cut_off(is_cut_off);
+        if is_cut_off {
+            tracing::warn!(
+                "this member has no quorum or cannot apply its log: ending Kubernetes watches and the etcd streams that \
+                 require a leader; check its network and its disk"
+            );
+        } else {
+            tracing::info!("this member follows the cluster again, and accepts all watches");
+        }
+    }
+}
