@@ -64,6 +64,8 @@ pub struct Config {
     pub cluster_settings: Vec<(String, String)>,
     /// The serving certificate of the Kubernetes API, if it is not in that directory.
     pub api_identity: Option<holdfast_net::tls::Identity>,
+    /// The TLS versions and cipher suites of all ports.
+    pub tls_protocol: holdfast_net::tls::Protocol,
     /// The address at which pods reach the Kubernetes API of this member.
     pub advertise_address: Option<std::net::IpAddr>,
     /// Authentication, authorization, admission and audit settings of the Kubernetes API.
@@ -454,6 +456,7 @@ impl Config {
             client_tls,
             api_cert_dir,
             api_identity: api::identity(values, "tls-cert-file", "tls-private-key-file")?,
+            tls_protocol: protocol,
             advertise_address: api::advertise_address(values)?,
             api_auth: api::api_auth(values)?,
             service_cidr: api::service_cidr(values)?,

@@ -21,7 +21,7 @@ pub(super) struct Listeners<'a> {
     pub(super) has_https_peers: bool,
 }
 
-/// Returns the TLS versions and cipher suites, which apply to both clients and peers.
+/// Returns the TLS versions and cipher suites, which apply to all ports.
 pub(super) fn protocol(
     values: &Values,
     warnings: &mut Vec<ConfigWarning>,

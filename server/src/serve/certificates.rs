@@ -165,6 +165,7 @@ pub(super) fn load_for_api(
             ca_file: client_cas.first().cloned(),
             extra_ca_file: client_cas.get(1).cloned(),
             proxy_ca_file: proxy.clone(),
+            protocol: config.tls_protocol.clone(),
             ..Settings::default()
         })?;
         let bundles = CaBundles {

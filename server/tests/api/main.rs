@@ -39,6 +39,7 @@ mod round_trip;
 mod streams;
 mod subresource_isolation;
 mod subresources;
+mod tls;
 mod tls_proxy;
 mod ui;
 mod unreadable;
