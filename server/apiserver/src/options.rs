@@ -266,9 +266,6 @@ pub(crate) fn load_file<T, E: Display>(
 
 /// What the API server needs from the process that embeds it, besides [`Storage`](crate::storage::Storage).
 pub trait Host: Send + Sync {
-    /// Returns the client URLs of all cluster members. Their addresses become the endpoints of `default/kubernetes`.
-    fn member_urls(&self) -> Vec<String>;
-
     /// Returns the current CAs of client certificates as PEM, the member's own first. They are published for extension
     /// API servers.
     fn client_ca(&self) -> String;

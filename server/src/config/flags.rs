@@ -118,7 +118,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     [Api]
     "secure-port" Int(0, 65535), "0" Supported "Port of the Kubernetes API with TLS, as an alternative to --listen-api-urls.";
     "bind-address" Str, "0.0.0.0" Supported "IP address for --secure-port.";
-    "advertise-address" Str, "" Supported "IP address at which pods reach this member's API. By default, that of its client URL.";
+    "advertise-address" Str, "" Supported "IP address at which pods reach this member's API. By default, that of its API or client URL.";
     "tls-cert-file" Str, "" Supported "Serving certificate of the Kubernetes API. With it, nothing is generated in --api-cert-dir.";
     "tls-private-key-file" Str, "" Supported "Key of --tls-cert-file.";
     "authorization-mode" List, "Node,RBAC" Supported "Ordered list of authorizers: Node, RBAC, Webhook, AlwaysAllow, AlwaysDeny.";

@@ -172,6 +172,19 @@ impl Config {
         }
     }
 
+    /// Returns the address of this member in the endpoints of `default/kubernetes`. By default, it is the first one in
+    /// the API's URLs or the client URLs that other machines can reach, preferably of IPv4.
+    pub(crate) fn endpoint_address(&self) -> Option<std::net::IpAddr> {
+        let listened = self.listen_api_urls.iter().map(|url| url.address().ip());
+        let advertised = self.store.advertise_client_urls.iter();
+        let advertised = advertised.filter_map(|url| parse_host_port(url).ok()?.0.parse().ok());
+        let reachable = listened
+            .chain(advertised)
+            .filter(|address| !address.is_loopback() && !address.is_unspecified());
+        self.advertise_address
+            .or(reachable.min_by_key(std::net::IpAddr::is_ipv6))
+    }
+
     /// Returns the names and addresses for the serving certificate of the Kubernetes API.
     pub(crate) fn api_names(&self) -> Vec<String> {
         let listened = self

@@ -61,7 +61,7 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
         holdfast_version: HOLDFAST_VERSION,
         max_request_bytes: config.store.max_request_bytes,
         port,
-        advertise_address: config.advertise_address,
+        advertise_address: config.endpoint_address(),
         slow_request_threshold: config.slow_request,
         service_cidr: config.service_cidr,
         request_header_ca: bundles.request_header.clone(),
@@ -90,14 +90,6 @@ struct NodeHost {
 }
 
 impl Host for NodeHost {
-    fn member_urls(&self) -> Vec<String> {
-        let members = self.node.reader().view().members.list();
-        members
-            .into_iter()
-            .flat_map(|member| member.client_urls)
-            .collect()
-    }
-
     fn client_ca(&self) -> String {
         self.bundles.client()
     }

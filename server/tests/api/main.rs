@@ -36,6 +36,7 @@ mod protobuf_responses;
 mod reads;
 mod resource_exhaustion;
 mod round_trip;
+mod services;
 mod streams;
 mod subresource_isolation;
 mod subresources;

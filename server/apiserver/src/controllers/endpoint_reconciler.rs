@@ -1,6 +1,5 @@
 //! The endpoint reconciler: publishes the addresses of the members as the endpoints of the `default/kubernetes`
-//! Service. A member with an advertise address keeps it in a key with a lease, so that it is withdrawn when the member
-//! fails. If no member has one, the addresses of their client URLs are used.
+//! Service. Each member keeps its address in a key with a lease, so that it is withdrawn when the member fails.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,7 +12,6 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use super::garbagecollector;
 use crate::meta;
-use crate::options::Host;
 use crate::registry::Registry;
 use crate::storage::{Txn, codec};
 
@@ -51,8 +49,16 @@ pub(super) async fn advertise(registry: &Registry) {
 }
 
 /// Updates the Endpoints and the EndpointSlice if the addresses have changed.
-pub(super) async fn run(registry: &Registry, host: &dyn Host) -> Result<(), Status> {
-    let (address_type, addresses) = addresses(registry, host)?;
+pub(super) async fn run(registry: &Registry) -> Result<(), Status> {
+    let (address_type, addresses) = addresses(registry)?;
+    // Without any address, the objects are created but not updated: the last endpoints are better than none.
+    let updated = |fields: &'static [&'static str]| {
+        if addresses.is_empty() {
+            &[][..]
+        } else {
+            fields
+        }
+    };
     let ports = json!([{ "name": "https", "port": registry.options.port, "protocol": "TCP" }]);
     let metadata = json!({
         "name": "kubernetes",
@@ -69,7 +75,7 @@ pub(super) async fn run(registry: &Registry, host: &dyn Host) -> Result<(), Stat
         meta::builtin("", "v1", "endpoints"),
         "default",
         endpoints,
-        &["subsets"],
+        updated(&["subsets"]),
     )
     .await?;
 
@@ -85,7 +91,14 @@ pub(super) async fn run(registry: &Registry, host: &dyn Host) -> Result<(), Stat
     });
     slice["metadata"]["labels"] = json!({ "kubernetes.io/service-name": "kubernetes" });
     let slices = meta::builtin("discovery.k8s.io", "v1", "endpointslices");
-    create_or_update(registry, slices, "default", slice, &["endpoints", "ports"]).await
+    create_or_update(
+        registry,
+        slices,
+        "default",
+        slice,
+        updated(&["endpoints", "ports"]),
+    )
+    .await
 }
 
 /// Creates an object, or updates the given top-level fields of an existing one.
@@ -123,11 +136,8 @@ pub(super) async fn create_or_update(
     Ok(())
 }
 
-/// Returns the address type and the addresses of all members, except loopback addresses.
-fn addresses(
-    registry: &Registry,
-    host: &dyn Host,
-) -> Result<(&'static str, BTreeSet<String>), Status> {
+/// Returns the address type and the addresses of all live members.
+fn addresses(registry: &Registry) -> Result<(&'static str, BTreeSet<String>), Status> {
     let leases = registry
         .storage
         .list_prefix(&registry.storage.snapshot(), LEASE_PREFIX)?;
@@ -137,47 +147,13 @@ fn addresses(
             .parse()
             .ok()
     });
-    let mut found: BTreeSet<IpAddr> = advertised.collect();
-    if found.is_empty() {
-        found.extend(host.member_urls().iter().filter_map(|url| address(url)));
-    }
+    // The leader may not have written its own lease yet.
+    let found: BTreeSet<IpAddr> = advertised
+        .chain(registry.options.advertise_address)
+        .collect();
     // An EndpointSlice has only one address type. The Service prefers IPv4.
     let is_v6 = !found.is_empty() && found.iter().all(IpAddr::is_ipv6);
     let found = found.iter().filter(|address| address.is_ipv6() == is_v6);
     let family = if is_v6 { "IPv6" } else { "IPv4" };
     Ok((family, found.map(IpAddr::to_string).collect()))
-}
-
-/// Returns the IP address in a URL, if other machines can reach it.
-fn address(url: &str) -> Option<IpAddr> {
-    let (_, rest) = url.split_once("://")?;
-    let (host, _) = rest.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    let address: IpAddr = host.parse().ok()?;
-    (!address.is_loopback() && !address.is_unspecified()).then_some(address)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_reachable_ip_addresses_are_published() {
-        let published = |url| address(url).map(|address| address.to_string());
-        assert_eq!(
-            published("http://10.0.0.1:2379").as_deref(),
-            Some("10.0.0.1")
-        );
-        assert_eq!(
-            published("http://[fd00::1]:2379").as_deref(),
-            Some("fd00::1")
-        );
-        for url in [
-            "http://127.0.0.1:2379",
-            "http://0.0.0.0:2379",
-            "http://a.example:2379",
-        ] {
-            assert_eq!(published(url), None, "{url}");
-        }
-    }
 }

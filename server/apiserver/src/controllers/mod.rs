@@ -81,11 +81,11 @@ async fn run_as_leader(
     bootstrap_state: &BootstrapState,
 ) -> Result<(), Status> {
     bootstrap::run(registry, host).await?;
-    reconcile_endpoints(registry, host).await;
+    reconcile_endpoints(registry).await;
     bootstrap_state.set_done();
     let (deleter, queue) = Deleter::new(registry);
     tokio::select! {
-        result = run_tasks(registry, host, &deleter) => result,
+        result = run_tasks(registry, &deleter) => result,
         () = deleter.run(queue) => Ok(()),
         () = sync_registrations(registry) => Ok(()),
     }
@@ -124,11 +124,7 @@ fn log_failure(objects: &str, result: Result<(), Status>) -> bool {
 }
 
 /// Builds the graph, and runs the tasks that its changes trigger.
-async fn run_tasks(
-    registry: &Registry,
-    host: &dyn Host,
-    deleter: &Deleter<'_>,
-) -> Result<(), Status> {
+async fn run_tasks(registry: &Registry, deleter: &Deleter<'_>) -> Result<(), Status> {
     let storage = &registry.storage;
     storage.read_barrier().await?;
     let defers_to_controller_manager = defers(registry)?;
@@ -200,8 +196,8 @@ async fn run_tasks(
                 if !defers_to_controller_manager {
                     poller.poll_if_due(registry, &mut graph, &mut tasks).await;
                 }
-                // Members may have been added, removed or updated.
-                reconcile_endpoints(registry, host).await;
+                // Members may have started or failed.
+                reconcile_endpoints(registry).await;
             }
         }
     }
@@ -233,10 +229,10 @@ fn has_controller_manager(registry: &Registry) -> Result<bool, Status> {
         && registry.storage.now() < renewed + spec["leaseDurationSeconds"].as_i64().unwrap_or(0))
 }
 
-async fn reconcile_endpoints(registry: &Registry, host: &dyn Host) {
+async fn reconcile_endpoints(registry: &Registry) {
     log_failure(
         "endpoints of default/kubernetes",
-        endpoint_reconciler::run(registry, host).await,
+        endpoint_reconciler::run(registry).await,
     );
 }
 
