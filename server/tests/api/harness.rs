@@ -181,6 +181,19 @@ impl Api {
     }
 }
 
+/// Runs etcdctl without credentials, and returns its output.
+#[track_caller]
+pub(crate) fn etcdctl(endpoint: &str, arguments: &[&str]) -> String {
+    let mut command = std::process::Command::new(holdfast_testkit::etcdctl());
+    let output = command
+        .args(["--endpoints", endpoint, "--command-timeout=60s"])
+        .args(arguments)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 /// Returns the flags that make etcdctl present the admin certificate.
 pub(crate) fn etcdctl_flags(endpoint: &str, pki: &Path) -> Vec<String> {
     let files = [

@@ -4,9 +4,10 @@ use holdfast_testkit::{Cluster, check, eventually};
 use serde_json::{Value, json};
 
 use crate::cluster::Requests as _;
-use crate::harness::Api;
-use crate::http_client::get;
+use crate::harness::{Api, etcdctl};
+use crate::http_client::{delete, get, post, put};
 
+const SERVICES: &str = "/api/v1/namespaces/default/services";
 const SLICE: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
 
 fn addresses(slice: &Value) -> Value {
@@ -42,4 +43,77 @@ fn only_a_reachable_address_becomes_an_endpoint() {
     let urls = "http://127.0.0.1:1,http://0.0.0.0:1,http://a.example:1,http://[2001:db8::1]:1";
     let api = Api::start_with(&[format!("--advertise-client-urls={urls}")]);
     assert_eq!(addresses(&api.read(SLICE)), json!(["2001:db8::1"]));
+}
+
+fn service(name: &str, service_type: &str, port: u16) -> Value {
+    let mut spec = json!({ "type": service_type, "ports": [{ "port": 80, "nodePort": port }] });
+    match service_type {
+        "LoadBalancer" => spec["allocateLoadBalancerNodePorts"] = json!(false),
+        "ExternalName" => spec["externalName"] = json!("example.com"),
+        _ => {}
+    }
+    json!({ "metadata": { "name": name }, "spec": spec })
+}
+
+fn is_free(api: &Api, port: u16) -> bool {
+    let response = api.send(&post(
+        format!("{SERVICES}?dryRun=All"),
+        &service("probe", "NodePort", port),
+    ));
+    if response.status != 201 {
+        response.assert_error_contains(422, "Invalid", "already allocated");
+    }
+    response.status == 201
+}
+
+#[test]
+fn a_node_port_belongs_to_one_service() {
+    let api = Api::start();
+    api.create(SERVICES, &service("a", "LoadBalancer", 30001));
+    assert!(!is_free(&api, 30001));
+    let mut own_port = service("b", "LoadBalancer", 30003);
+    own_port["spec"]["externalTrafficPolicy"] = json!("Local");
+    own_port["spec"]["healthCheckNodePort"] = json!(30003);
+    for refused in [service("b", "LoadBalancer", 30001), own_port] {
+        api.send(&post(SERVICES, &refused)).assert_error_contains(
+            422,
+            "Invalid",
+            "already allocated",
+        );
+    }
+    api.send(&put(
+        format!("{SERVICES}/a"),
+        &service("a", "LoadBalancer", 30002),
+    ))
+    .ok(200);
+    assert!(is_free(&api, 30001) && !is_free(&api, 30002));
+
+    api.create(SERVICES, &service("b", "ExternalName", 30002));
+    api.send(&put(
+        format!("{SERVICES}/b"),
+        &service("b", "NodePort", 30002),
+    ))
+    .assert_error_contains(422, "Invalid", "already allocated");
+    api.send(&delete(format!("{SERVICES}/b"))).ok(200);
+    assert!(!is_free(&api, 30002));
+    api.send(&delete(format!("{SERVICES}/a"))).ok(200);
+    assert!(is_free(&api, 30002));
+}
+
+#[test]
+fn a_new_leader_repairs_node_ports() {
+    let api = Api::start_with(&["--guard-registry=false".to_owned()]);
+    api.create(SERVICES, &service("intact", "NodePort", 30000));
+    api.create(SERVICES, &service("unreserved", "NodePort", 30001));
+    etcdctl(
+        &api.etcd,
+        &["del", "/registry/ranges/servicenodeports/30001"],
+    );
+    etcdctl(
+        &api.etcd,
+        &["put", "/registry/ranges/servicenodeports/30002", "{}"],
+    );
+    let api = api.restart();
+    eventually("the repair", || is_free(&api, 30002));
+    assert!(!is_free(&api, 30000) && !is_free(&api, 30001));
 }

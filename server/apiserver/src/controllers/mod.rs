@@ -2,7 +2,7 @@
 //! ClusterRole aggregation and CRDs. Only the leader runs them. A new leader starts from the stored state.
 //!
 //! kube-controller-manager has most of these controllers too. While it holds its lease, and in envtest, only those run
-//! here that are part of kube-apiserver: bootstrap, endpoints, CRDs, APIServices and flow control.
+//! here that are part of kube-apiserver: bootstrap, endpoints, node ports, CRDs, APIServices and flow control.
 
 mod autoregister;
 mod availability;
@@ -16,6 +16,7 @@ mod flowcontrol;
 pub(crate) mod garbagecollector;
 pub(crate) mod graph;
 pub(crate) mod namespace;
+mod node_ports;
 pub(crate) mod rbac_bootstrap;
 mod remote;
 pub(crate) mod resourcequota;
@@ -45,6 +46,9 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval at which failed and deferred tasks run.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval at which node ports are repaired, as in kube-apiserver.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(3 * 60);
 
 /// Runs what every member runs, and the controllers whenever this member is the leader. Never returns.
 pub(crate) async fn run(registry: &Registry, host: &dyn Host, bootstrap_state: &BootstrapState) {
@@ -88,6 +92,15 @@ async fn run_as_leader(
         result = run_tasks(registry, &deleter) => result,
         () = deleter.run(queue) => Ok(()),
         () = sync_registrations(registry) => Ok(()),
+        () = repair_node_ports(registry) => Ok(()),
+    }
+}
+
+/// Repairs the node ports now, and then periodically. Never returns.
+async fn repair_node_ports(registry: &Registry) {
+    loop {
+        log_failure("node ports", node_ports::repair(registry).await);
+        tokio::time::sleep(REPAIR_INTERVAL).await;
     }
 }
 

@@ -110,6 +110,9 @@ impl ParsedKey<'_> {
 /// The key of the private key that signs service account tokens. It is not an object, so no RBAC role can reveal it.
 pub const SIGNING_KEY: &str = "/registry/holdfast/signing-key";
 
+/// Each key below this prefix ends with an allocated node port.
+pub(crate) const NODE_PORT_PREFIX: &str = "/registry/ranges/servicenodeports/";
+
 /// Returns the smallest key that is greater than `key`.
 pub(crate) fn next_key(key: &[u8]) -> Bytes {
     [key, b"\0"].concat().into()

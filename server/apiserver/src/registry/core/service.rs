@@ -15,6 +15,7 @@ use crate::registry::Registry;
 use crate::registry::generic::strategy::Strategy;
 use crate::request::Request;
 use crate::storage::codec::StoredObject;
+use crate::storage::keys::NODE_PORT_PREFIX;
 use crate::storage::{Txn, codec};
 use crate::{error, meta};
 
@@ -55,7 +56,7 @@ impl Strategy for ServiceStrategy {
         new: &mut Value,
         txn: &mut Txn,
     ) -> Result<(), Status> {
-        reallocate(registry, old, new, txn)
+        allocate(registry, &Allocations::from_service(old), new, txn)
     }
 
     fn begin_delete(
@@ -64,7 +65,8 @@ impl Strategy for ServiceStrategy {
         current: &StoredObject,
         txn: &mut Txn,
     ) -> Result<(), Status> {
-        release(&current.decode_object(resource)?.value, txn);
+        Allocations::from_service(&current.decode_object(resource)?.value)
+            .release_except(&Allocations::default(), txn);
         Ok(())
     }
 }
@@ -73,9 +75,6 @@ impl Strategy for ServiceStrategy {
 const NODE_PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
 
 const NOT_DUAL_STACK: &str = "this cluster is not configured for dual-stack services";
-
-/// The key prefix of allocated node ports.
-const NODE_PORT_PREFIX: &str = "/registry/ranges/servicenodeports/";
 
 /// How many random IPs are tried before the range is scanned in order.
 const MAX_RANDOM_ATTEMPTS: usize = 16;
@@ -88,6 +87,11 @@ fn needs_cluster_ip(service: &Value) -> bool {
     service_type(service) != "ExternalName"
 }
 
+fn has_node_ports(service: &Value) -> bool {
+    matches!(service_type(service), "NodePort" | "LoadBalancer")
+}
+
+/// Returns whether the ports that name no node port get one.
 fn needs_node_ports(service: &Value) -> bool {
     matches!(service_type(service), "NodePort")
         || service_type(service) == "LoadBalancer"
@@ -103,7 +107,7 @@ fn address_key(address: &str) -> String {
     format!("/registry/ipaddresses/{address}")
 }
 
-fn port_key(port: i64) -> String {
+pub(crate) fn port_key(port: i64) -> String {
     format!("{NODE_PORT_PREFIX}{port}")
 }
 
@@ -114,56 +118,46 @@ fn invalid(service: &Value, error: FieldError) -> Status {
 
 /// The cluster IP and the node ports of a Service.
 #[derive(Default)]
-struct Allocations {
+pub(crate) struct Allocations {
     address: Option<String>,
-    ports: BTreeSet<i64>,
+    pub(crate) ports: BTreeSet<i64>,
 }
 
 impl Allocations {
-    fn from_service(service: &Value) -> Self {
+    pub(crate) fn from_service(service: &Value) -> Self {
         let spec = &service["spec"];
         let address = spec["clusterIP"].as_str();
         let address = address.filter(|address| !address.is_empty() && *address != "None");
-        let ports = spec["ports"].as_array().into_iter().flatten();
-        let ports = ports.filter_map(|port| port["nodePort"].as_i64());
-        let health = spec["healthCheckNodePort"].as_i64();
         Self {
             address: address.map(str::to_owned),
-            ports: ports.chain(health).filter(|port| *port != 0).collect(),
+            // An ExternalName Service may name node ports, but does not own them.
+            ports: named_ports(service)
+                .filter(|_| has_node_ports(service))
+                .collect(),
+        }
+    }
+
+    /// Releases everything that is not in `kept`.
+    fn release_except(&self, kept: &Self, txn: &mut Txn) {
+        if let Some(address) = &self.address
+            && self.address != kept.address
+        {
+            txn.delete(&address_key(address));
+        }
+        for port in self.ports.difference(&kept.ports) {
+            txn.delete(&port_key(*port));
         }
     }
 }
 
-/// Allocates what an updated Service needs, and releases what it no longer needs.
-fn reallocate(
-    registry: &Registry,
-    old: &Value,
-    service: &mut Value,
-    txn: &mut Txn,
-) -> Result<(), Status> {
-    let before = Allocations::from_service(old);
-    allocate(registry, &before, service, txn)?;
-    let after = Allocations::from_service(service);
-    if let Some(address) = &before.address
-        && before.address != after.address
-    {
-        txn.delete(&address_key(address));
-    }
-    for port in before.ports.difference(&after.ports) {
-        txn.delete(&port_key(*port));
-    }
-    Ok(())
-}
-
-/// Releases the cluster IP and the node ports of a Service.
-fn release(service: &Value, txn: &mut Txn) {
-    let allocations = Allocations::from_service(service);
-    if let Some(address) = &allocations.address {
-        txn.delete(&address_key(address));
-    }
-    for port in &allocations.ports {
-        txn.delete(&port_key(*port));
-    }
+/// Returns the node ports in a Service, including that of its health check.
+fn named_ports(service: &Value) -> impl Iterator<Item = i64> {
+    let spec = &service["spec"];
+    let ports = spec["ports"].items().iter().map(|port| &port["nodePort"]);
+    ports
+        .chain([&spec["healthCheckNodePort"]])
+        .filter_map(Value::as_i64)
+        .filter(|port| *port != 0)
 }
 
 /// Keeps the cluster IP and the node ports of a Service if an update omits them.
@@ -209,8 +203,6 @@ fn preserve_allocations(old: &Value, new: &mut Value) {
 /// Drops the fields that only the former type of a Service allowed, unless the update changes them.
 fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
     let is_balancer = |service: &Value| service_type(service) == "LoadBalancer";
-    let has_node_ports =
-        |service: &Value| is_balancer(service) || service_type(service) == "NodePort";
     let is_external = |service: &Value| {
         has_node_ports(service)
             || service_type(service) == "ClusterIP" && service["spec"]["externalIPs"].is_array()
@@ -234,9 +226,7 @@ fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
     }
     if has_node_ports(old)
         && !has_node_ports(new)
-        && Allocations::from_service(new)
-            .ports
-            .is_subset(&Allocations::from_service(old).ports)
+        && BTreeSet::from_iter(named_ports(new)).is_subset(&named_ports(old).collect())
     {
         for port in meta::items_mut(&mut new["spec"], "ports") {
             port.remove("nodePort");
@@ -265,6 +255,7 @@ fn preserve_health_check_port(old: &Value, new: &mut Value) {
     }
 }
 
+/// Allocates what a Service needs beyond `before`, and releases what it no longer needs.
 fn allocate(
     registry: &Registry,
     before: &Allocations,
@@ -278,7 +269,14 @@ fn allocate(
         init_ip_families(service).map_err(|error| invalid(service, error))?;
         allocate_cluster_ip(registry, before, service, txn)?;
     }
-    allocate_node_ports(registry, before, service, txn)
+    check_node_ports(registry, before, service)?;
+    fill_node_ports(registry, service)?;
+    let after = Allocations::from_service(service);
+    for port in after.ports.difference(&before.ports) {
+        reserve_node_port(service, *port, txn);
+    }
+    before.release_except(&after, txn);
+    Ok(())
 }
 
 /// Defaults the IP families of a Service, and checks them against the cluster, which has only IPv4.
@@ -479,77 +477,82 @@ fn find_free_ip_in(registry: &Registry, cidr: ServiceCidr) -> Result<Option<Stri
     Ok(None)
 }
 
-fn allocate_node_ports(
+/// Checks that the node ports which a Service newly requests are free.
+fn check_node_ports(
     registry: &Registry,
     before: &Allocations,
-    service: &mut Value,
-    txn: &mut Txn,
+    service: &Value,
 ) -> Result<(), Status> {
-    let mut allocated = before.ports.clone();
-    if needs_node_ports(service) {
-        let count = service["spec"]["ports"].as_array().map_or(0, Vec::len);
-        for index in 0..count {
-            let requested = service["spec"]["ports"][index]["nodePort"].as_i64();
-            let field = format!("spec.ports[{index}].nodePort");
-            let port =
-                allocate_node_port(registry, service, (&field, requested), &mut allocated, txn)?;
-            service["spec"]["ports"][index]["nodePort"] = json!(port);
-        }
-    } else if service_type(service) != "LoadBalancer" {
-        for port in meta::items_mut(&mut service["spec"], "ports") {
-            if port.get("nodePort").and_then(Value::as_i64) == Some(0) {
-                port.remove("nodePort");
-            }
+    let check = |field: &str, port: &Value, is_duplicate: bool| {
+        let port = port.as_i64().unwrap_or(0);
+        let message = if port == 0 || before.ports.contains(&port) {
+            return Ok(());
+        } else if !NODE_PORTS.contains(&port) {
+            "provided port is not in the valid range. The range of valid ports is 30000-32767"
+        } else if is_duplicate || registry.storage.get(&port_key(port))?.is_some() {
+            "provided port is already allocated"
+        } else {
+            return Ok(());
+        };
+        let error = FieldError::new(field, ErrorType::Invalid, message).with_value(port);
+        Err(invalid(service, error))
+    };
+    let (ports, health) = (
+        service["spec"]["ports"].items(),
+        &service["spec"]["healthCheckNodePort"],
+    );
+    if has_node_ports(service) {
+        for (index, port) in ports.iter().enumerate() {
+            check(
+                &format!("spec.ports[{index}].nodePort"),
+                &port["nodePort"],
+                false,
+            )?;
         }
     }
     if needs_health_check_port(service) {
-        let requested = service["spec"]["healthCheckNodePort"].as_i64();
-        let field = "spec.healthCheckNodePort";
-        let port = allocate_node_port(registry, service, (field, requested), &mut allocated, txn)?;
-        service["spec"]["healthCheckNodePort"] = json!(port);
+        let is_duplicate = ports.iter().any(|port| port["nodePort"] == *health);
+        check("spec.healthCheckNodePort", health, is_duplicate)?;
     }
     Ok(())
 }
 
-/// Allocates the requested port, or any free one. `allocated` are the ports that the Service already has.
-fn allocate_node_port(
-    registry: &Registry,
-    service: &Value,
-    (field, requested): (&str, Option<i64>),
-    allocated: &mut BTreeSet<i64>,
-    txn: &mut Txn,
-) -> Result<i64, Status> {
-    let port = match requested.unwrap_or(0) {
-        0 => find_free_port(registry, allocated)?,
-        requested => {
-            let message = if !NODE_PORTS.contains(&requested) {
-                "provided port is not in the valid range. The range of valid ports is 30000-32767"
-            } else if !allocated.contains(&requested)
-                && registry.storage.get(&port_key(requested))?.is_some()
-            {
-                "provided port is already allocated"
-            } else {
-                ""
-            };
-            if !message.is_empty() {
-                let error =
-                    FieldError::new(field, ErrorType::Invalid, message).with_value(requested);
-                return Err(invalid(service, error));
-            }
-            requested
-        }
+/// Chooses the node ports that a Service needs and does not name.
+fn fill_node_ports(registry: &Registry, service: &mut Value) -> Result<(), Status> {
+    let mut taken: BTreeSet<i64> = named_ports(service).collect();
+    let mut choose = || {
+        let port = find_free_port(registry, &taken)?;
+        taken.insert(port);
+        Ok::<_, Status>(json!(port))
     };
-    if allocated.insert(port) {
-        let owner = format!(
-            "{}/{}",
-            meta::field(service, "namespace"),
-            meta::field(service, "name")
-        );
-        txn.compare_mod_revision(&port_key(port), 0);
-        let owner = codec::to_json(&json!({ "service": owner }));
-        txn.put(&port_key(port), codec::encode_opaque(owner), 0);
+    let is_missing = |port: Option<&Value>| port.and_then(Value::as_i64).unwrap_or(0) == 0;
+    let is_needed = needs_node_ports(service);
+    for port in meta::items_mut(&mut service["spec"], "ports") {
+        if !is_missing(port.get("nodePort")) {
+            continue;
+        }
+        if is_needed {
+            port.insert("nodePort", choose()?);
+        } else {
+            port.remove("nodePort");
+        }
     }
-    Ok(port)
+    if needs_health_check_port(service) && is_missing(service["spec"].get("healthCheckNodePort")) {
+        service["spec"]["healthCheckNodePort"] = choose()?;
+    }
+    Ok(())
+}
+
+/// Reserves a node port for a Service. The transaction fails if the port is taken.
+pub(crate) fn reserve_node_port(service: &Value, port: i64, txn: &mut Txn) {
+    let owner = format!(
+        "{}/{}",
+        meta::field(service, "namespace"),
+        meta::field(service, "name")
+    );
+    let owner = codec::to_json(&json!({ "service": owner }));
+    txn.compare_mod_revision(&port_key(port), 0);
+    txn.put(&port_key(port), codec::encode_opaque(owner), 0);
 }
 
 fn find_free_port(registry: &Registry, allocated: &BTreeSet<i64>) -> Result<i64, Status> {
