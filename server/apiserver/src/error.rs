@@ -23,6 +23,14 @@ pub(crate) fn resource_version_too_large(requested: i64, current: i64) -> Status
     .with_retry_after(1)
 }
 
+/// The error for an unreadable object that keeps a namespace or an owner from being finalized.
+pub(crate) fn blocks_deletion(key: &str) -> Status {
+    Status::new(
+        Reason::InternalError,
+        format!("the controllers cannot read {key}; rewrite or delete that object"),
+    )
+}
+
 /// The error for a read on a member that is cut off from the cluster.
 pub(crate) fn cut_off() -> Status {
     let message = "this member has no quorum or cannot apply its log, so its data may be stale; try another member";

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::harness::Api;
 use crate::http_client::{MERGE, delete, get, patch, post, put};
 
-const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+pub(crate) const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 /// Returns a CRD for the kind `Task` in `group`, with one version per schema. The first is the storage version.
 pub(crate) fn crd(group: &str, schemas: &[(&str, Value)]) -> Value {

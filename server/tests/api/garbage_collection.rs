@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Api, NAMESPACES, PODS, config_map, config_map_with, pod};
-use crate::http_client::{MERGE, delete, patch};
+use crate::custom_resources::{CRDS, crd};
+use crate::harness::{Api, NAMESPACES, PODS, config_map, config_map_with, etcdctl, pod};
+use crate::http_client::{JSON_PATCH, MERGE, delete, patch};
 
 fn reference(owner: &Value) -> Value {
     json!({
@@ -167,4 +168,68 @@ fn owner_with_many_dependents_does_not_block_other_namespaces() {
     assert_eq!(first.unwrap().name(), "child");
     api.wait_until_gone(&format!("{crowded}/owner"));
     assert!(api.read(&format!("{crowded}/m7-99"))["metadata"]["ownerReferences"].is_null());
+}
+
+#[test]
+fn custom_resources_are_deleted_even_if_no_version_is_served() {
+    let (api, group) = (Api::shared(), "unserved.example.com");
+    api.create(CRDS, &crd(group, &[("v1", json!({ "type": "object" }))]));
+    api.namespace("unserved");
+    for namespace in ["unserved", "default"] {
+        api.create(
+            &format!("/apis/{group}/v1/namespaces/{namespace}/tasks"),
+            &json!({ "metadata": { "name": "a" } }),
+        );
+    }
+    let crd = format!("{CRDS}/tasks.{group}");
+    let change = r#"[{"op":"replace","path":"/spec/versions/0/served","value":false}]"#;
+    api.send(&patch(JSON_PATCH, &crd, change)).ok(200);
+    for (path, remaining) in [(format!("{NAMESPACES}/unserved"), 1), (crd, 0)] {
+        api.send(&delete(&path)).ok(200);
+        api.wait_until_gone(&path);
+        assert_eq!(
+            api.stored(&format!("/registry/{group}/")).len(),
+            remaining,
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn an_unreadable_object_blocks_its_namespace_its_crd_and_its_possible_owners() {
+    let api = Api::start_with(&["--guard-registry=false".to_owned()]);
+    api.create(
+        CRDS,
+        &crd("example.com", &[("v1", json!({ "type": "object" }))]),
+    );
+    let [maps, _, other_maps] = ["owners", "doomed", "other"].map(|name| api.namespace(name));
+    for maps in [&maps, &other_maps] {
+        api.create(
+            maps,
+            &config_map_with("owner", "finalizers", json!(["orphan"])),
+        );
+    }
+    let blocked = [
+        (format!("{NAMESPACES}/doomed"), "/registry/secrets/doomed/a"),
+        (format!("{maps}/owner"), "/registry/secrets/owners/a"),
+        (
+            format!("{CRDS}/tasks.example.com"),
+            "/registry/example.com/tasks/default/a",
+        ),
+    ];
+    for (path, key) in &blocked {
+        etcdctl(&api.etcd, &["put", key, "garbage"]);
+        api.send(&delete(path)).ok(200);
+    }
+    api.send(&delete(format!("{other_maps}/owner"))).ok(200);
+    api.wait_until_gone(&format!("{other_maps}/owner"));
+    wait_for_collector(&api, &other_maps);
+    api.wait(&blocked[0].0, |namespace| {
+        namespace.ok(200).to_string().contains(blocked[0].1)
+    });
+    for (path, key) in &blocked {
+        api.read(path);
+        etcdctl(&api.etcd, &["del", key]);
+        api.wait_until_gone(path);
+    }
 }

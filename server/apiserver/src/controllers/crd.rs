@@ -7,7 +7,7 @@ use holdfast_machinery::apiextensions::without_conversion;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 
-use super::deleter::{Deleter, Deletion};
+use super::deleter::Deleter;
 use super::garbagecollector;
 use super::graph::{Graph, PartialObject};
 use crate::meta;
@@ -42,7 +42,7 @@ pub(super) async fn sync(
         };
         return garbagecollector::update_object(registry, crds, "", name, &update).await;
     }
-    let mut resources = resource_set.scheme.all().iter();
+    let mut resources = resource_set.keys.resources().iter();
     let resource = resources.find(|resource| {
         let crd_info = resource.custom.as_ref();
         crd_info.is_some_and(|crd_info| crd_info.crd_name == *name)
@@ -55,7 +55,7 @@ pub(super) async fn sync(
     garbagecollector::remove_finalizer(registry, crds, &object.metadata, CLEANUP_FINALIZER).await
 }
 
-/// Deletes all objects of a resource. Returns whether all are gone; some may be waiting for finalizers.
+/// Deletes all objects of a resource. Returns whether all are gone; some may have finalizers or be unreadable.
 async fn delete_all(
     registry: &Registry,
     deleter: &Deleter<'_>,
@@ -72,7 +72,6 @@ async fn delete_all(
         .storage
         .for_each(&snapshot, &resource.key("", ""), collect)
         .await?;
-    let mut is_empty = true;
     for object in objects {
         let options = DeleteOptions {
             policy: Some("Background".to_owned()),
@@ -85,7 +84,7 @@ async fn delete_all(
             &object,
             options,
         );
-        is_empty &= matches!(deletion.await?, Deletion::Gone);
+        deletion.await?;
     }
-    Ok(is_empty)
+    Ok(registry.storage.first_key(&resource.key("", ""))?.is_none())
 }

@@ -13,10 +13,9 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 use super::garbagecollector;
 use crate::meta;
 use crate::registry::Registry;
+use crate::storage::keys::ENDPOINT_LEASE_PREFIX;
 use crate::storage::{Txn, codec};
 
-/// As in kube-apiserver, each key below this prefix ends with an advertised address.
-const LEASE_PREFIX: &str = "/registry/masterleases/";
 const LEASE_TTL_SECONDS: i64 = 15;
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -31,7 +30,7 @@ pub(super) async fn advertise(registry: &Registry) {
             Txn::default(),
         );
         txn.put(
-            &format!("{LEASE_PREFIX}{address}"),
+            &format!("{ENDPOINT_LEASE_PREFIX}{address}"),
             codec::encode_opaque(""),
             lease,
         );
@@ -140,9 +139,9 @@ pub(super) async fn create_or_update(
 fn addresses(registry: &Registry) -> Result<(&'static str, BTreeSet<String>), Status> {
     let leases = registry
         .storage
-        .list_prefix(&registry.storage.snapshot(), LEASE_PREFIX)?;
+        .list_prefix(&registry.storage.snapshot(), ENDPOINT_LEASE_PREFIX)?;
     let advertised = leases.iter().filter_map(|lease| {
-        str::from_utf8(&lease.key[LEASE_PREFIX.len()..])
+        str::from_utf8(&lease.key[ENDPOINT_LEASE_PREFIX.len()..])
             .ok()?
             .parse()
             .ok()

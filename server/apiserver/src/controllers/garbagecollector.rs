@@ -14,15 +14,15 @@ use http::Method;
 use super::deleter::{Deleter, Deletion};
 use super::graph::{FOREGROUND, Graph, Metadata, ORPHAN, OwnerReference, PartialObject};
 use super::remote;
-use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
 use crate::registry::generic::mutation::Mutation;
+use crate::{error, meta};
 
 /// The user of its deletes.
 pub(super) const SERVICE_ACCOUNT: &str = "generic-garbage-collector";
 
-/// Returns the served resource for an `apiVersion` and `kind`. If the stored version is no longer served, any other
+/// Returns the resource for an `apiVersion` and `kind`. If the stored version is no longer served, any other
 /// version is used. Only metadata is modified here, so no conversion webhook is needed.
 pub(super) fn resource_for(
     registry: &Registry,
@@ -38,7 +38,7 @@ pub(super) fn resource_for(
     }
     let scheme = &resource_set.scheme;
     let other = || {
-        let mut all = scheme.all().iter();
+        let mut all = resource_set.keys.resources().iter();
         all.find(|item| item.group == group && item.kind == kind && item.custom.is_some())
     };
     let found = scheme.find_kind(group, version, kind).or_else(other)?;
@@ -56,7 +56,7 @@ enum ReferenceState {
     Orphaning,
     /// The owner does not exist.
     Dangling,
-    /// The owner cannot be looked up: its resource is not served, or it is namespaced and the dependent is not. Such a
+    /// The owner cannot be looked up: its resource is unknown, or it is namespaced and the dependent is not. Such a
     /// reference never causes a deletion.
     Unresolvable,
 }
@@ -354,6 +354,15 @@ pub(super) async fn finalize_owner(
     if graph.dependents_of(&metadata.uid).any(is_blocking) {
         // Each dependent has its own task, and its update triggers this one again.
         return Ok(true);
+    }
+    let resource_set = registry.resource_sets.current();
+    let may_be_dependent = |key: &&String| {
+        let parsed = resource_set.keys.parse(key);
+        parsed.resource.is_some()
+            && (!resource.namespaced || parsed.namespace == metadata.namespace)
+    };
+    if let Some(unreadable) = graph.unreadable.iter().find(may_be_dependent) {
+        return Err(error::blocks_deletion(unreadable));
     }
     // The graph may not have a remote dependent yet.
     let is_dependent = |other: &Metadata| {

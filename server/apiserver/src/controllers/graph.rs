@@ -8,8 +8,8 @@ use holdfast_machinery::json::Value;
 use serde::Deserialize;
 
 use crate::admission::plugin::storageobjectinuseprotection::protection_finalizer;
-use crate::storage::codec;
 use crate::storage::codec::Encoded;
+use crate::storage::{codec, keys};
 
 /// The finalizers of the garbage collector.
 pub(super) const ORPHAN: &str = "orphan";
@@ -199,6 +199,8 @@ pub(super) struct Graph {
     dependents: Dependents,
     /// The keys of the ResourceQuotas of each namespace.
     quotas: HashMap<String, BTreeSet<String>>,
+    /// The keys of the objects that cannot be decoded, so that their owners are unknown.
+    pub(super) unreadable: BTreeSet<String>,
 }
 
 impl Graph {
@@ -228,6 +230,24 @@ impl Graph {
         objects
             .filter(move |(_, partial)| partial.metadata.namespace == namespace)
             .map(|(key, partial)| (key.as_str(), partial))
+    }
+
+    /// Adds or updates a stored value.
+    pub(super) fn put_stored(&mut self, key: &str, value: &Encoded, tasks: &mut BTreeSet<Task>) {
+        if let Some(partial) = PartialObject::decode(value) {
+            self.unreadable.remove(key);
+            self.put(key, partial, tasks);
+        } else if !keys::is_internal(key)
+            && self.unreadable.insert(key.to_owned())
+            && self.unreadable.len().is_power_of_two()
+        {
+            tracing::warn!(
+                key,
+                count = self.unreadable.len(),
+                "the controllers cannot read an object; the deletion of its namespace, its CRD and its possible owners \
+                 waits until it is rewritten or deleted"
+            );
+        }
     }
 
     /// Adds or updates an object.
@@ -311,6 +331,7 @@ impl Graph {
     /// Removes an object that was deleted.
     pub(super) fn remove(&mut self, key: &str, tasks: &mut BTreeSet<Task>) {
         enqueue_role_aggregation(key, tasks);
+        self.unreadable.remove(key);
         let Some(partial) = self.objects.remove(key) else {
             return;
         };

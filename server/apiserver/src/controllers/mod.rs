@@ -33,7 +33,7 @@ use tokio::time::Instant;
 
 use self::bootstrap::BootstrapState;
 use self::deleter::Deleter;
-use self::graph::{Graph, PartialObject, Task};
+use self::graph::{Graph, Task};
 use self::workqueue::WorkQueue;
 use crate::options::Host;
 use crate::registry::Registry;
@@ -154,9 +154,11 @@ async fn run_tasks(registry: &Registry, deleter: &Deleter<'_>) -> Result<(), Sta
     let mut watcher = storage.watch_prefix(&prefix, snapshot.revision);
     let (mut graph, mut tasks) = (Graph::default(), BTreeSet::new());
     let scan = storage.for_each(&snapshot, &prefix, |record| {
-        if let Some(object) = PartialObject::decode(&record.value) {
-            graph.put(&String::from_utf8_lossy(&record.key), object, &mut tasks);
-        }
+        graph.put_stored(
+            &String::from_utf8_lossy(&record.key),
+            &record.value,
+            &mut tasks,
+        );
     });
     scan.await?;
     drop(snapshot);
@@ -274,8 +276,8 @@ fn apply_event(graph: &mut Graph, event: &Event, tasks: &mut BTreeSet<Task>) {
     let key = String::from_utf8_lossy(&kv.key);
     if event.is_delete {
         graph.remove(&key, tasks);
-    } else if let Some(object) = PartialObject::decode(&kv.value) {
-        graph.put(&key, object, tasks);
+    } else {
+        graph.put_stored(&key, &kv.value, tasks);
     }
 }
 

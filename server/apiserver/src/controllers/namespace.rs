@@ -10,9 +10,9 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 use super::deleter::{Deleter, Deletion};
 use super::graph::{Graph, PartialObject};
 use super::{garbagecollector, remote};
-use crate::meta;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
+use crate::{error, meta};
 
 /// The finalizer that this controller removes.
 const KUBERNETES_FINALIZER: &str = "kubernetes";
@@ -195,7 +195,7 @@ async fn delete_content(
     let name = &partial.metadata.name;
     let now = registry.storage.now();
     // The resource set must include recently created CRDs and APIServices.
-    registry.latest_resource_set().await?;
+    let resource_set = registry.latest_resource_set().await?;
     let (mut is_empty, mut is_done) = (true, true);
     let mut remaining = RemainingContent::default();
     for (_, item) in graph.in_namespace(name) {
@@ -241,6 +241,22 @@ async fn delete_content(
                 is_done = false;
                 remaining.count(resource, std::iter::empty());
                 remaining.error.get_or_insert(error.message);
+            }
+        }
+    }
+    if is_empty {
+        // The graph lacks the objects that cannot be decoded.
+        for resource in resource_set
+            .keys
+            .resources()
+            .iter()
+            .filter(|resource| resource.namespaced)
+        {
+            if let Some(key) = registry.storage.first_key(&resource.key(name, ""))? {
+                (is_empty, is_done) = (false, false);
+                remaining.count(resource, std::iter::empty());
+                remaining.error =
+                    Some(error::blocks_deletion(&String::from_utf8_lossy(&key)).message);
             }
         }
     }

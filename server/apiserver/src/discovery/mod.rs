@@ -29,7 +29,7 @@ const CRD_PREFIX: &str = "/registry/apiextensions.k8s.io/customresourcedefinitio
 pub struct ResourceSet {
     pub(crate) scheme: Arc<Scheme>,
     pub(crate) documents: Documents,
-    /// Maps storage keys to the served resources.
+    /// Maps storage keys to resources, including those of CRDs that serve no version.
     pub keys: ResourceIndex,
     /// All CRDs, without their versions.
     pub(crate) crds: Vec<Arc<Value>>,
@@ -44,6 +44,7 @@ impl ResourceSet {
     fn with(
         &self,
         scheme: Arc<Scheme>,
+        keys: ResourceIndex,
         crds: Vec<Arc<Value>>,
         remote: Arc<[Arc<RemoteApi>]>,
     ) -> Arc<Self> {
@@ -57,7 +58,7 @@ impl ResourceSet {
             }
         }
         Arc::new(Self {
-            keys: ResourceIndex::new(&scheme),
+            keys,
             documents: self.documents.with(scheme.clone(), remote.clone()),
             scheme,
             crds,
@@ -79,7 +80,7 @@ impl ResourceSetCache {
         let builtin = || {
             let scheme = Arc::new(Scheme::builtin().clone());
             watch::Sender::new(Arc::new(ResourceSet {
-                keys: ResourceIndex::new(&scheme),
+                keys: ResourceIndex::new(scheme.all()),
                 documents: Documents::new(scheme.clone()),
                 scheme,
                 crds: Vec::new(),
@@ -142,10 +143,12 @@ impl ResourceSetCache {
             .values()
             .flat_map(|item| item.resources.iter().cloned());
         let scheme = Arc::new(Scheme::builtin().with_custom_resources(custom_resources));
+        let unserved = index.0.values().flat_map(|item| &item.unserved);
+        let keys = ResourceIndex::new(scheme.all().iter().chain(unserved));
         let crds = index.0.values().map(|item| item.names.clone()).collect();
         let current = self.current();
         self.current
-            .send_replace(current.with(scheme, crds, current.remote.clone()));
+            .send_replace(current.with(scheme, keys, crds, current.remote.clone()));
     }
 
     /// Replaces the APIs of extension API servers. Must be called from the task that calls [`Self::run`].
@@ -154,6 +157,7 @@ impl ResourceSetCache {
         if *current.remote != *remote {
             self.current.send_replace(current.with(
                 current.scheme.clone(),
+                current.keys.clone(),
                 current.crds.clone(),
                 remote.into(),
             ));
@@ -167,6 +171,8 @@ struct CrdIndex(BTreeMap<Vec<u8>, CrdEntry>);
 
 struct CrdEntry {
     resources: Vec<Arc<ApiResource>>,
+    /// The storage version, if no version is served.
+    unserved: Option<Arc<ApiResource>>,
     /// The CRD without its versions, which are most of it.
     names: Arc<Value>,
 }
@@ -182,13 +188,20 @@ impl CrdIndex {
             self.0.remove(item.key);
             return Ok(());
         };
-        let (mut crd, resources) = codec::decode_crd(value, revision)?;
+        let (mut crd, resources, unserved) = codec::decode_crd(value, revision)?;
         let resources = resources.into_iter().map(Arc::new).collect();
         if let Some(spec) = crd["spec"].as_object_mut() {
             spec.remove("versions");
         }
         let names = Arc::new(crd);
-        self.0.insert(key.to_vec(), CrdEntry { resources, names });
+        self.0.insert(
+            key.to_vec(),
+            CrdEntry {
+                resources,
+                unserved: unserved.map(Arc::new),
+                names,
+            },
+        );
         Ok(())
     }
 }

@@ -230,6 +230,22 @@ impl StorageClient {
         Ok(self.range(snapshot, &request)?.records.collect())
     }
 
+    /// Returns the first key with a prefix, whatever its value.
+    pub(crate) fn first_key(&self, prefix: &str) -> Result<Option<Bytes>, Status> {
+        let request = RangeRequest {
+            key: Bytes::copy_from_slice(prefix.as_bytes()),
+            range_end: end_of_prefix(prefix),
+            limit: 1,
+            keys_only: true,
+            ..RangeRequest::default()
+        };
+        Ok(self
+            .range(&self.snapshot(), &request)?
+            .records
+            .next()
+            .map(|record| record.key))
+    }
+
     /// Returns the objects with these keys at a revision.
     pub(crate) fn get_many(
         &self,

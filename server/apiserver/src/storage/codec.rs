@@ -564,11 +564,12 @@ pub(crate) fn decode_with<'de, S: DeserializeSeed<'de>>(
         .ok()
 }
 
-/// Decodes a CRD without its schemas, which are most of it, and builds the resources that it defines.
+/// Decodes a CRD without its schemas, which are most of it, and builds the resources that it serves. If there are
+/// none, it builds the storage version instead.
 pub(crate) fn decode_crd(
     encoded: &Encoded,
     revision: i64,
-) -> Result<(Value, Vec<ApiResource>), Status> {
+) -> Result<(Value, Vec<ApiResource>, Option<ApiResource>), Status> {
     let (rest, schemas) = apiextensions::extract_schemas(&encoded.0);
     let crd = decode(
         &Encoded(Bytes::copy_from_slice(&rest)),
@@ -576,7 +577,10 @@ pub(crate) fn decode_crd(
         meta::crds(),
     )?;
     let resources = apiextensions::served_resources(&crd, &schemas, revision);
-    Ok((crd, resources))
+    let unserved = resources
+        .is_empty()
+        .then(|| apiextensions::storage_resource(&crd, &schemas, revision));
+    Ok((crd, resources, unserved.flatten()))
 }
 
 /// Encodes a value that is not an object, such as the service account signing key.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_machinery::json::Map;
-use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
+use holdfast_machinery::scheme::api_resource::ApiResource;
 
 /// The prefix of the keys of all objects.
 pub const OBJECT_PREFIX: &str = "/registry/";
@@ -14,8 +14,9 @@ pub const OBJECT_PREFIX: &str = "/registry/";
 const MAX_PREFIX_SEGMENTS: usize = 2;
 
 /// The stored resources, indexed by key prefix.
+#[derive(Clone)]
 pub struct ResourceIndex {
-    /// In discovery order. Each resource occurs once, in its first served version.
+    /// In discovery order. Each resource occurs once, in its first served version, or else in its storage version.
     resources: Vec<Arc<ApiResource>>,
     by_prefix: HashMap<String, Arc<ApiResource>>,
 }
@@ -31,11 +32,14 @@ pub struct ParsedKey<'a> {
 }
 
 impl ResourceIndex {
-    pub(crate) fn new(scheme: &Scheme) -> Self {
+    pub(crate) fn new<'a>(resources: impl IntoIterator<Item = &'a Arc<ApiResource>>) -> Self {
         let mut ordered = Vec::new();
         let mut by_prefix = HashMap::new();
         // The same objects may be served in several groups and versions.
-        for resource in scheme.all().iter().filter(|resource| resource.is_stored()) {
+        for resource in resources
+            .into_iter()
+            .filter(|resource| resource.is_stored())
+        {
             by_prefix.entry(resource.prefix.clone()).or_insert_with(|| {
                 ordered.push(resource.clone());
                 resource.clone()
@@ -113,6 +117,20 @@ pub const SIGNING_KEY: &str = "/registry/holdfast/signing-key";
 /// Each key below this prefix ends with an allocated node port.
 pub(crate) const NODE_PORT_PREFIX: &str = "/registry/ranges/servicenodeports/";
 
+/// As in kube-apiserver, each key below this prefix ends with an advertised address.
+pub(crate) const ENDPOINT_LEASE_PREFIX: &str = "/registry/masterleases/";
+
+/// Returns whether a key below [`OBJECT_PREFIX`] holds state of the server rather than an object.
+pub(crate) fn is_internal(key: &str) -> bool {
+    [
+        "/registry/holdfast/",
+        NODE_PORT_PREFIX,
+        ENDPOINT_LEASE_PREFIX,
+    ]
+    .iter()
+    .any(|prefix| key.starts_with(prefix))
+}
+
 /// Returns the smallest key that is greater than `key`.
 pub(crate) fn next_key(key: &[u8]) -> Bytes {
     [key, b"\0"].concat().into()
@@ -129,11 +147,13 @@ pub fn end_of_prefix(prefix: &str) -> Bytes {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_machinery::scheme::api_resource::Scheme;
+
     use super::*;
 
     #[test]
     fn key_is_parsed_into_resource_namespace_and_name() {
-        let keys = ResourceIndex::new(Scheme::builtin());
+        let keys = ResourceIndex::new(Scheme::builtin().all());
         let read = |key: &str| {
             let parsed = keys.parse(key);
             let kind = parsed

@@ -19,7 +19,7 @@ mod validation;
 
 pub use conversion::{ConversionReview, without_conversion};
 pub use defaulting::apply_defaults;
-pub use resources::served_resources;
+pub use resources::{served_resources, storage_resource};
 pub use validation::{
     validate_cel_rules, validate_custom_resource, validate_custom_resource_update,
 };

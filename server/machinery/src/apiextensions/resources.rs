@@ -28,6 +28,16 @@ const SUBRESOURCE_VERBS: [&str; 3] = ["get", "patch", "update"];
 /// Returns one resource per served version, in discovery order, or none if the CRD is not established. `schemas` holds
 /// the schemas that [`super::extract_schemas`] has removed from the CRD, if any.
 pub fn served_resources(crd: &Value, schemas: &[&str], revision: i64) -> Vec<ApiResource> {
+    resources(crd, schemas, revision, "served")
+}
+
+/// Like [`served_resources`], but returns the storage version, whether or not it is served.
+pub fn storage_resource(crd: &Value, schemas: &[&str], revision: i64) -> Option<ApiResource> {
+    resources(crd, schemas, revision, "storage").pop()
+}
+
+/// Returns a resource for each version in which the field `flag` is true.
+fn resources(crd: &Value, schemas: &[&str], revision: i64, flag: &'static str) -> Vec<ApiResource> {
     let crd = Field::root(crd);
     if !super::crd::is_true(&crd, "Established") {
         return Vec::new();
@@ -37,7 +47,7 @@ pub fn served_resources(crd: &Value, schemas: &[&str], revision: i64) -> Vec<Api
 
     versions.sort_by(|first, other| priority(first).cmp(&priority(other)));
     let mut seen: Vec<(Cow<'_, str>, LazySchema)> = Vec::new();
-    let (mut all, mut served) = (Vec::new(), Vec::new());
+    let (mut all, mut selected) = (Vec::new(), Vec::new());
     for version in &versions {
         let declared = version.at("schema.openAPIV3Schema").value;
         let extracted = declared
@@ -60,13 +70,13 @@ pub fn served_resources(crd: &Value, schemas: &[&str], revision: i64) -> Vec<Api
             schema: schema.clone(),
             replicas: scale(&version.at("subresources.scale")).map(|scale| scale.spec_replicas),
         });
-        if version.at("served").is_true() {
-            served.push((version, schema));
+        if version.at(flag).is_true() {
+            selected.push((version, schema));
         }
     }
     let all: Arc<[Version]> = all.into();
     let build = |(version, schema)| builder.build(version, schema, all.clone());
-    served.into_iter().map(build).collect()
+    selected.into_iter().map(build).collect()
 }
 
 fn priority<'a>(version: &Field<'a>) -> VersionPriority<'a> {
