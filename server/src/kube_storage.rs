@@ -43,6 +43,41 @@ impl NodeStorage {
             max_request_bytes: config.store.max_request_bytes,
         }
     }
+
+    /// Fails if another program, such as kube-apiserver, owns the keys under `/registry/`.
+    pub(crate) fn check_ownership(&self) -> Result<(), String> {
+        let snapshot = self.snapshot();
+        if registry_guard::is_set(view(&snapshot)) {
+            return Ok(());
+        }
+        let first = |prefix: &'static str| {
+            let request = RangeRequest {
+                key: prefix.into(),
+                range_end: end_of_prefix(prefix),
+                limit: 1,
+                ..RangeRequest::default()
+            };
+            let found = self.range(&snapshot, &request);
+            found
+                .map(|mut found| found.records.next())
+                .map_err(|error| format!("cannot read {prefix}: {error:?}"))
+        };
+        // Data that predates the marker has no key of Holdfast's own if tokens were signed with a key from a file.
+        let is_own = first("/registry/services/specs/default/kubernetes")?.is_some_and(|service| {
+            String::from_utf8_lossy(&service.value.into_storage())
+                .contains(r#""manager":"holdfast""#)
+        });
+        match first(OBJECT_PREFIX)? {
+            Some(record) if !is_own => Err(format!(
+                "cannot serve the Kubernetes API: kube-apiserver or another etcd client wrote the keys under {OBJECT_PREFIX}, \
+                 such as {}, and Holdfast's API cannot take them over. They are unchanged. To serve them through \
+                 kube-apiserver, turn the API off with --listen-api-urls=''. To use Holdfast's API, start with an empty data \
+                 directory and apply your manifests",
+                record.key.escape_ascii()
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Storage for NodeStorage {
@@ -112,6 +147,7 @@ impl Storage for NodeStorage {
             if self.node.reader().view().index.revisions(marker).is_none()
                 && txn.ops.iter().any(is_object)
             {
+                self.check_ownership().map_err(StorageError::Internal)?;
                 txn.ops.push(Op::Put {
                     key: Bytes::from_static(marker),
                     value: Encoded::from_storage(Bytes::from_static(b"{}")),

@@ -12,6 +12,7 @@ use holdfast_store::internal::raft::node::Node;
 use holdfast_store::internal::version::HOLDFAST_VERSION;
 use tokio::sync::watch;
 
+use super::StartError;
 use super::certificates::CaBundles;
 use crate::config::Config;
 use crate::kube_storage::NodeStorage;
@@ -41,8 +42,8 @@ pub(super) struct Parts {
     pub(super) warning: watch::Sender<Option<&'static str>>,
 }
 
-/// Builds the API server. Fails if stored objects cannot be decrypted.
-pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiServer, String> {
+/// Builds the API server. Fails if stored objects are not its own, or cannot be decrypted.
+pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiServer, StartError> {
     let Parts {
         auth,
         encryption,
@@ -53,7 +54,12 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
     } = parts;
     let storage = Arc::new(NodeStorage::new(node.clone(), config));
     if !config.listen_api_urls.is_empty() {
-        encryption.verify(&*storage)?;
+        storage
+            .check_ownership()
+            .map_err(StartError::ForeignObjects)?;
+        encryption
+            .verify(&*storage)
+            .map_err(StartError::Encryption)?;
     }
     let storage = encryption.wrap(storage);
     let ui = Box::new(Ui::new(node.clone(), storage.clone(), dialer));

@@ -69,6 +69,9 @@ pub enum StartError {
     /// An encryption key is missing. The message says what to do.
     #[error("{0}")]
     Encryption(String),
+    /// The Kubernetes API is on, but the store has the data of another API server. The message says what to do.
+    #[error("{0}")]
+    ForeignObjects(String),
     /// The certificates of the Kubernetes API cannot be read or generated.
     #[error("cannot use the certificates in {dir} (--api-cert-dir)")]
     Certificates {
@@ -276,7 +279,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         bundles: bundles.clone(),
         warning,
     };
-    let api = Arc::new(apiserver::build(&node, &config, parts).map_err(StartError::Encryption)?);
+    let api = Arc::new(apiserver::build(&node, &config, parts)?);
     let has_objects =
         !config.listen_api_urls.is_empty() || registry_guard::is_set(&node.reader().view());
     if has_objects && !config.listen_client_urls.is_empty() {

@@ -17,6 +17,7 @@ mod discovery;
 mod encryption;
 mod errors;
 mod expensive_requests;
+mod foreign_data;
 mod fuzz;
 mod garbage_collection;
 mod harness;
