@@ -3,6 +3,7 @@
 #   make test           what CI runs; only formatting and clippy: make lint
 #   make test-long      the slow tests; a subset: make test-long PARTS="faults mutants"
 #   make explore        tests and fault injection with new seeds, for MINUTES=60
+#   make fuzz           coverage-guided fuzzing of all targets, or of one: make fuzz TARGET=kubernetes MINUTES=10
 #   make jepsen         fault injection on real clusters, as root: make jepsen MINUTES=3 NODES=3
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
 #   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in jepsen/kubernetes/go.mod
@@ -80,6 +81,10 @@ test-long: test-build
 explore: MINUTES = 60
 explore: test-build
 	@jepsen/explore.sh $(MINUTES)
+
+fuzz: setup
+	@$(INSTALL) test
+	@jepsen/fuzz/run.sh $(TARGET)
 
 jepsen: MINUTES = 3
 jepsen: BINARY = target/debug/holdfast

@@ -33,10 +33,9 @@ part_delays() {
   $sudo target/debug/jepsen robustness "${options[@]}" --checker "$(command -v robustness)"
 }
 
-# The simulation and the fuzzers, with more cases than in `make test`.
+# The simulation, with more cases than in `make test`.
 part_seeds() {
   SEEDS=${SEEDS:-500} tests --test simulation -- --include-ignored multi_node::
-  BODIES=200000 tests --test api decoding::
 }
 
 part_browser() {

@@ -10,7 +10,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-long, explore, audit]
+        target: [test-long, explore, fuzz, audit]
     runs-on: ubuntu-latest
     timeout-minutes: 360
     steps:

@@ -1,12 +1,12 @@
-//! Test helpers shared by all packages: seeds, ports, polling, server processes, clusters, fault injection and fuzzing.
+//! Test helpers shared by all packages: seeds, ports, polling, server processes, clusters and fault injection.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 pub mod certificates;
 mod cluster;
+pub mod corruption;
 pub mod delay;
 pub mod disk;
 pub mod fault;
-pub mod fuzz;
 pub mod http;
 mod node;
 mod partition;

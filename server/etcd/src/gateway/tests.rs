@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use holdfast_proto::etcd::{etcdserverpb as pb, mvccpb};
-use holdfast_testkit::fuzz::fuzz_unlimited;
+use holdfast_testkit::corruption::each_corruption;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 
@@ -493,7 +493,7 @@ fn bytes_that_do_not_decode_as_a_message_are_an_error() {
 #[test]
 fn arbitrary_json_is_decoded_or_rejected() {
     let descriptors = ["RangeRequest", "TxnRequest", "WatchRequest"].map(descriptor);
-    fuzz_unlimited("json", 50_000, |input| {
+    each_corruption("json", |input| {
         let end = ObjectScanner::default().find(input);
         assert!(end.is_none_or(|end| end <= input.len()));
         let mut chunks = ObjectScanner::default();
@@ -526,7 +526,7 @@ fn arbitrary_json_is_decoded_or_rejected() {
 #[test]
 fn arbitrary_bytes_are_encoded_as_json_or_rejected() {
     let descriptors = ["RangeRequest", "TxnRequest"].map(descriptor);
-    fuzz_unlimited("request", 50_000, |input| {
+    each_corruption("request", |input| {
         let mut output_bytes = 0;
         for descriptor in &descriptors {
             let mut json = Vec::new();
@@ -558,7 +558,7 @@ fn is_json(text: &str) -> bool {
 #[test]
 fn a_response_is_valid_json_unless_it_is_aborted() {
     let descriptors = ["RangeRequest", "TxnRequest"].map(descriptor);
-    fuzz_unlimited("unary", 20_000, |input| {
+    each_corruption("unary", |input| {
         let mut output_bytes = 0;
         for descriptor in &descriptors {
             for end in [Some(holdfast_net::body::ok_trailers()), None] {
@@ -580,7 +580,7 @@ fn a_response_is_valid_json_unless_it_is_aborted() {
 #[test]
 fn every_line_of_a_stream_is_valid_json() {
     let descriptors = ["RangeRequest", "TxnRequest", "WatchRequest"].map(descriptor);
-    fuzz_unlimited("unary", 20_000, |input| {
+    each_corruption("unary", |input| {
         let mut output_bytes = 0;
         for descriptor in &descriptors {
             let (first, body) = chunked_response(input, Some(codec::failure(&status::STOPPED)));
@@ -598,7 +598,7 @@ fn every_line_of_a_stream_is_valid_json() {
 
 #[test]
 fn request_decoding_is_independent_of_chunking() {
-    fuzz_unlimited("json", 20_000, |input| {
+    each_corruption("json", |input| {
         let taken = |chunk| {
             requests(input, chunk, true)
                 .now_or_never()

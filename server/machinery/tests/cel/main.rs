@@ -152,37 +152,6 @@ fn cel_spec_cases_apply_or_have_a_skip_reason() {
 }
 
 #[test]
-fn mutated_expressions_never_panic() {
-    let texts: Vec<Vec<char>> = UPSTREAM_RESULTS
-        .iter()
-        .filter_map(|recorded| Some(recorded["text"].as_str()?.chars().collect()))
-        .collect();
-    let mut state = holdfast_testkit::seed();
-    let mut below = |end: usize| {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        (state >> 33) as usize % end.max(1)
-    };
-    for _ in 0..holdfast_testkit::from_env("RUNS").unwrap_or(50_000) {
-        let (mut text, other) = (
-            texts[below(texts.len())].clone(),
-            &texts[below(texts.len())],
-        );
-        let (at, from) = (below(text.len()), below(other.len()));
-        text.splice(
-            at..text.len().min(at + below(4)),
-            other[from..].iter().copied().take(below(6)),
-        );
-        let text: String = text.into_iter().collect();
-        assert!(
-            std::panic::catch_unwind(|| evaluate(&text)).is_ok(),
-            "{text}"
-        );
-    }
-}
-
-#[test]
 fn overly_deep_or_complex_expressions_are_rejected() {
     let nested =
         |open: &str, close: &str, depth| format!("{}1{}", open.repeat(depth), close.repeat(depth));

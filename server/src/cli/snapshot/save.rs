@@ -189,14 +189,14 @@ fn check_grpc_status(endpoint: &str, headers: &HeaderMap) -> Result<(), BackupEr
 
 #[cfg(test)]
 mod tests {
-    use holdfast_testkit::fuzz::fuzz_unlimited;
+    use holdfast_testkit::corruption::each_corruption;
 
     use super::*;
 
     #[test]
     fn only_complete_messages_are_read_from_any_input() {
         // The first byte is the chunk size.
-        fuzz_unlimited("unary", 50_000, |input| {
+        each_corruption("unary", |input| {
             let Some((&size, rest)) = input.split_first() else {
                 return 0;
             };

@@ -5,6 +5,7 @@
 mod alarms;
 mod apply;
 mod auth;
+mod bolt;
 mod check;
 mod commands;
 mod compaction;

@@ -4,7 +4,6 @@ mod cases;
 mod cluster;
 mod events;
 mod extensions;
-mod fuzz;
 mod networking;
 mod pods;
 mod storage;

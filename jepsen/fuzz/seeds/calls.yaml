@@ -1,0 +1,26 @@
+# Lists of calls to a running member: through the JSON gateway, or on the peer port.
+- - &put {path: kv/put, body: {key: YQ==, value: YQ==}, timeout: 5S}
+  - {path: kv/txn, body: {compare: [{key: YQ==, target: 0, version: 1}], success: [{request_range: {key: YQ==, limit: 1}}]}}
+  - {path: watch, body: {create_request: {key: YQ==, start_revision: 1, watch_id: 1, fragment: true}}}
+  - {path: kv/compaction, body: {revision: 2}}
+  - {path: maintenance/hashkv, body: {revision: 2}}
+- - &grant {path: lease/grant, body: {ID: 1, TTL: 60}}
+  - {path: lease/keepalive, body: {ID: 1}}
+  - {path: lock/lock, body: {name: YQ==, lease: 1}}
+  - {path: election/campaign, body: {name: Yg==, lease: 1, value: YQ==}}
+  - {path: lease/timetolive, body: {ID: 1, keys: true}}
+- - {path: auth/user/add, body: {name: root, password: a}}
+  - {path: auth/user/grant, body: {user: root, role: root}}
+  - {path: auth/enable, body: {}}
+  - {path: auth/authenticate, body: {name: root, password: a}}
+- [{path: maintenance/alarm, body: {action: 1, memberID: 1, alarm: 1}}, *put, {path: maintenance/transfer-leadership, body: {targetID: 1}}]
+- - {peer: Vote, body: {vote: {term: 9, voted_for: 2}, last_log_id: &last {term: 9, index: 99}, is_transfer: true, is_pre_vote: false}}
+  - {peer: Append, body: {vote: &vote {term: 9, voted_for: 2, committed: true}, prev_log_id: *last, entries: [{id: {term: 9, index: 100}, membership: {voters: [{ids: [2]}], members: [2]}}], leader_commit: *last}}
+  - {peer: TransferLeader, body: {vote: *vote, transferee: 2, last_log_id: *last}}
+  - {peer: Snapshot, body: {begin: {vote: *vote, manifest: AQ==, terms: [*last]}}}
+- - *grant
+  - {peer: Leases, body: {renew: [1], time_to_live_id: 1}}
+  - {peer: ReadIndex, body: {member_id: 2, term: 1}}
+  - {peer: Forward, body: {id: 1, count: 1, commands: IgaCAQMKAWE=}}
+  - {peer: Hash, body: {revision: 1, applied_index: 1}}
+  - {peer: Hello, body: {expected_progress: {boot_count: 1, term: 1, boot_ids: [1]}}}

@@ -1,0 +1,19 @@
+# Lists of Kubernetes requests. The objects of the differential tests are seeds too.
+- - &create {method: POST, path: &maps /api/v1/namespaces/default/configmaps, headers: &json {content-type: application/json}, body: &map {metadata: {name: a, labels: {a: b}, finalizers: [example.com/a]}, data: {a: b}}}
+  - {method: PUT, path: &one /api/v1/namespaces/default/configmaps/a, query: {dryRun: All, fieldValidation: Strict, timeout: 30s}, headers: *json, body: *map}
+  - {method: DELETE, path: *one, headers: *json, body: {gracePeriodSeconds: 1, propagationPolicy: Foreground, preconditions: {}}}
+- [*create, {method: DELETE, path: *maps, query: {labelSelector: "a in (b),!c", gracePeriodSeconds: 1, limit: 5}}]
+- [{path: *maps, query: {watch: 1, resourceVersion: 0, timeoutSeconds: 5, allowWatchBookmarks: true}}]
+- [{path: /api/v1/pods, query: {watch: 1, sendInitialEvents: true, resourceVersionMatch: NotOlderThan, allowWatchBookmarks: true, fieldSelector: spec.nodeName=a}}]
+- [{path: /api/v1/namespaces, query: {limit: 1, resourceVersion: 9, resourceVersionMatch: Exact, pretty: true}, headers: {accept-encoding: gzip}}]
+- [{path: /api/v1/namespaces, query: {limit: 1, continue: eyJ2IjoibWV0YS5rOHMuaW8vdjEiLCJydiI6OSwic3RhcnQiOiJhIn0}}]
+- [{path: /api/v1/namespaces/default, query: {includeObject: Object}, headers: {accept: "application/json;as=Table;v=v1;g=meta.k8s.io;q=0.9,*/*"}}]
+- [{path: /api/v1/secrets, headers: {impersonate-user: "system:node:a", impersonate-group: "system:nodes", impersonate-extra-a: b, audit-id: a, user-agent: a/1}}]
+- [{path: /apis, headers: {accept: "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList", if-none-match: '"a"', origin: "http://localhost"}}]
+- [{path: /version, headers: {authorization: Bearer abcdef.0123456789abcdef}}, {path: /readyz, query: {verbose: 1, exclude: etcd}}, {path: /openid/v1/jwks}]
+- [{method: POST, path: /api/v1/namespaces/default/serviceaccounts/default/token, headers: *json, body: {spec: {audiences: [a], expirationSeconds: 600}}}]
+- [{method: POST, path: /apis/authentication.k8s.io/v1/tokenreviews, headers: *json, body: {spec: {token: e30.e30.AA, audiences: [a]}}}]
+- [{method: POST, path: /apis/authorization.k8s.io/v1/selfsubjectaccessreviews, headers: *json, body: {spec: {resourceAttributes: {verb: get, resource: pods, fieldSelector: {rawSelector: a=b}}}}}]
+- - {method: POST, path: /api/v1/namespaces/default/pods, headers: *json, body: {metadata: {name: a}, spec: {nodeName: a, containers: [{name: a, image: a}], volumes: [{name: kube-api-access-abcde, emptyDir: {}}]}}}
+  - {path: /api/v1/namespaces/default/pods/a/log, query: {sinceSeconds: 1, tailLines: 1, limitBytes: 1, container: a}}
+  - {method: DELETE, path: /api/v1/namespaces/default/pods/a, query: {gracePeriodSeconds: 30}}
