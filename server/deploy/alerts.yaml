@@ -56,3 +56,8 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: '{{ $value | humanizePercentage }} of the Kubernetes requests to {{ $labels.instance }} fail.'
+  - alert: HoldfastPanics
+    expr: increase(holdfast_panics_total{job="holdfast"}[15m]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: 'A request or a controller on {{ $labels.instance }} hit a bug.'

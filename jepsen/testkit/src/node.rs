@@ -25,7 +25,7 @@ pub(crate) fn command(wrapper: &[&str], program: &Path) -> Command {
     command
 }
 
-/// A running server process. Killed when dropped.
+/// A running server process. Killed when dropped, which fails the test if the server has recovered from a panic.
 pub struct Node {
     /// The host and port for clients.
     pub endpoint: String,
@@ -260,5 +260,8 @@ impl Drop for Node {
         // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if !std::thread::panicking() && !self.logs_containing("recovered from a panic").is_empty() {
+            panic!("the server panicked: {:#?}", self.logs_containing("panic"));
+        }
     }
 }

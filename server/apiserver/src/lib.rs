@@ -16,6 +16,9 @@
 //! - `controllers`: the background work of the leader;
 //! - `endpoints`: the filters and the handlers; `server`: [`ApiServer`], which assembles all of it.
 
+#[cfg(panic = "abort")]
+compile_error!("the API server needs `panic = \"unwind\"`, or one request could stop the process");
+
 mod admission;
 mod aggregator;
 pub mod audit;

@@ -7,6 +7,7 @@ use holdfast_machinery::admission::podsecurity;
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody, Serve};
 use holdfast_net::offload::Offload;
+use holdfast_net::panics::restarting;
 use http::Response;
 use tokio::sync::watch;
 
@@ -155,12 +156,15 @@ impl ApiServer {
 
     /// Runs the reflectors, and the controllers whenever this member is the leader. Never returns.
     pub async fn run(self: Arc<Self>) {
-        let handler = &*self.handler;
+        let (handler, storage) = (&*self.handler, &self.handler.storage);
         tokio::join!(
-            handler.resource_sets.run(&handler.storage),
-            handler.authorizer.rbac.run(&handler.storage),
-            handler.classifier.run(&handler.storage),
-            handler.registry.aggregator.run(&handler.storage),
+            restarting("CRD reflector", || handler.resource_sets.run(storage)),
+            restarting("RBAC reflector", || handler.authorizer.rbac.run(storage)),
+            restarting("FlowSchema reflector", || handler.classifier.run(storage)),
+            restarting("APIService reflector", || handler
+                .registry
+                .aggregator
+                .run(storage)),
             controllers::run(&handler.registry, &*handler.host, &handler.bootstrap_state),
         );
     }

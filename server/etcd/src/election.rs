@@ -7,6 +7,7 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use futures_util::stream;
+use holdfast_net::panics;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use holdfast_proto::etcd::etcdserverpb::{PutRequest, RangeRequest, ResponseHeader, TxnRequest};
 use holdfast_proto::etcd::mvccpb::KeyValue;
@@ -179,7 +180,7 @@ impl Drop for Candidacy {
         };
         let client = self.client.for_cleanup();
         // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
-        tokio::spawn(async move {
+        panics::spawn("election", async move {
             let resigned = client
                 .txn(concurrency::remove(&leader.key, leader.rev))
                 .await;
@@ -211,7 +212,7 @@ pub(crate) async fn observe(
         return Ok(Reply::streaming(method, stream::empty()));
     }
     // The task exits when the call ends and drops the receiver.
-    tokio::spawn(async move {
+    panics::spawn("election", async move {
         let result = tokio::select! {
             result = send_updates(&client, &prefix, &updates) => result,
             () = updates.closed() => return,

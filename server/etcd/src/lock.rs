@@ -5,6 +5,7 @@
 //! transaction, which also fences off previous holders (docs/guarantees.md).
 
 use bytes::Bytes;
+use holdfast_net::panics;
 use holdfast_proto::etcd::etcdserverpb::request_op::Request as Operation;
 use holdfast_proto::etcd::etcdserverpb::response_op::Response;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -141,7 +142,7 @@ impl Drop for Waiter {
         let client = self.client.for_cleanup();
         let delete = concurrency::remove(&self.key, self.created);
         // The call has ended, so this runs in the background. If it fails, the key expires with its lease.
-        tokio::spawn(async move {
+        panics::spawn("lock", async move {
             if let Err(error) = client.txn(delete).await {
                 tracing::debug!(
                     reason = error.message(),

@@ -7,6 +7,7 @@
 
 mod queue;
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::{self, Write as _};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -141,11 +142,15 @@ pub fn start(options: &Options) -> io::Result<()> {
     let subscriber = subscriber(options.level, options.format, queues.clone());
     tracing::subscriber::set_global_default(subscriber).map_err(io::Error::other)?;
     QUEUES.get_or_init(|| queues);
-    // A panic may abort the process, so flush the earlier lines first.
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        flush();
-        report(panic);
+    // The default hook writes to standard error directly, which could block a thread that goes on to serve clients.
+    std::panic::set_hook(Box::new(|panic| {
+        let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+        let backtrace =
+            (backtrace.status() == BacktraceStatus::Captured).then(|| backtrace.to_string());
+        tracing::error!(thread = thread.name(), backtrace, "{panic}");
+        if thread.name() == Some("main") {
+            flush();
+        }
     }));
     Ok(())
 }

@@ -26,6 +26,7 @@ use holdfast_etcd::http::{AccessController, Endpoints, HttpHandler, MetricsRoute
 use holdfast_etcd::{HttpOnlyRouter, Router};
 use holdfast_net::listener;
 use holdfast_net::listener::{BoundAddress, Listeners, Serve, Socket};
+use holdfast_net::panics::restarting;
 use holdfast_net::shard::Shards;
 use holdfast_net::tls::Tls;
 use holdfast_store::internal::auth::registry_guard::{self, Enforcement};
@@ -270,7 +271,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         config.store.election_timeout,
         config.store.request_timeout,
     ));
-    shards.handles()[0].spawn(certificates::monitor_expiry(tls_configs));
+    shards.handles()[0].spawn(restarting("certificate monitor", move || {
+        certificates::monitor_expiry(tls_configs.clone())
+    }));
     let parts = apiserver::Parts {
         auth: api_auth,
         encryption: encryption.unwrap_or_default(),
@@ -304,7 +307,8 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
             state,
             on_write,
         ));
-        shards.handles()[0].spawn(manager.clone().run());
+        let task = manager.clone();
+        shards.handles()[0].spawn(restarting("cluster manager", move || task.clone().run()));
         let kubernetes = (!config.listen_api_urls.is_empty()).then(|| api.clone());
         serve.start(
             api_sockets,
@@ -316,11 +320,10 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         )?
     } else {
         if let Some(address) = api_address {
-            shards.handles()[0].spawn(certificates::renew_generated(
-                Arc::new(config.clone()),
-                address,
-                bundles,
-            ));
+            let config = Arc::new(config.clone());
+            shards.handles()[0].spawn(restarting("certificate renewal", move || {
+                certificates::renew_generated(config.clone(), address, bundles.clone())
+            }));
         }
         serve.start(api_sockets, api_tls, api.clone())?
     };

@@ -13,6 +13,7 @@ use holdfast_apiserver::{Query, ResourceSet};
 use holdfast_machinery::json::{Text, Value, json};
 use holdfast_machinery::meta::time::timestamp;
 use holdfast_net::body::Body;
+use holdfast_net::panics;
 use holdfast_store::internal::raft::node::Node;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
@@ -77,7 +78,7 @@ impl Ui {
         let (tx, rx) = mpsc::channel(CHANNEL_CAPACITY);
         // The channel is empty, so this cannot fail.
         let _ = tx.try_send(line(&bookmark(since)));
-        tokio::spawn(stream.run(watcher, tx));
+        panics::spawn("web UI", stream.run(watcher, tx));
         let frames = ReceiverStream::new(rx).map(|bytes| Ok(http_body::Frame::data(bytes)));
         let mut response = Response::new(Body::Other(Box::pin(StreamBody::new(frames))));
         let headers = response.headers_mut();

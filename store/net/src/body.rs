@@ -10,6 +10,7 @@ use http_body::{Frame, SizeHint};
 use hyper_util::rt::TokioIo;
 
 use crate::BoxFuture;
+use crate::panics::Panicked;
 
 /// The trailer that carries the status code of a gRPC call.
 pub static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
@@ -122,5 +123,13 @@ impl http_body::Body for Body {
 pub fn ok_trailers() -> HeaderMap {
     let mut trailers = HeaderMap::with_capacity(1);
     trailers.insert(GRPC_STATUS.clone(), STATUS_OK.clone());
+    trailers
+}
+
+/// Returns the trailers of a call that panicked, with the status `INTERNAL`.
+pub(crate) fn panic_trailers() -> HeaderMap {
+    let mut trailers = HeaderMap::new();
+    trailers.insert(GRPC_STATUS.clone(), (tonic::Code::Internal as i32).into());
+    trailers.insert("grpc-message", HeaderValue::from_static(Panicked::MESSAGE));
     trailers
 }

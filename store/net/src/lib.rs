@@ -9,6 +9,7 @@ pub mod http_client;
 pub mod jwt;
 pub mod listener;
 pub mod offload;
+pub mod panics;
 pub mod shard;
 pub mod tls;
 pub mod url;

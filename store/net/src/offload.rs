@@ -10,13 +10,15 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
+use crate::panics;
+
 /// Why offloaded work returned no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OffloadError {
     /// No thread became free in time.
     #[error("timed out waiting for a worker thread")]
     Timeout,
-    /// The runtime is shutting down, or the work panicked.
+    /// The runtime is shutting down.
     #[error("the worker thread stopped")]
     Stopped,
 }
@@ -55,7 +57,7 @@ impl Offload {
     }
 
     /// Runs `read` on a blocking thread once a permit is available. Waits up to `max_wait` for the permit, or
-    /// indefinitely if that is `None`.
+    /// indefinitely if that is `None`. If `read` panics, so does the caller.
     pub async fn run<T: Send + 'static>(
         &self,
         max_wait: Option<Duration>,
@@ -73,13 +75,13 @@ impl Offload {
         let guard = CancelOnDrop(CancellationFlag(Arc::new(AtomicBool::new(false))));
         let flag = guard.0.clone();
         let task = spawn_blocking(move || {
-            let result = read(&flag);
+            let result = panics::catch("offloaded request", || read(&flag));
             // A read holds its permit until it returns, even if its caller has been cancelled.
             drop(permit);
             result
         });
-        // An error means that the runtime is shutting down, or that the read panicked, which has been logged.
-        task.await.map_err(|_| OffloadError::Stopped)
+        let result = task.await.map_err(|_| OffloadError::Stopped)?;
+        Ok(result.unwrap_or_else(|panicked| panicked.resume()))
     }
 }
 

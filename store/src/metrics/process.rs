@@ -3,15 +3,16 @@
 use std::fs;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use prometheus::{Counter, IntGauge};
+use prometheus::{Counter, IntCounter, IntGauge};
 
-use super::{Registrar, set};
+use super::{Registrar, advance, set};
 
 /// `USER_HZ`, which is 100 on every Linux platform.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// The metrics use the names of the official Prometheus clients and of etcd.
 pub(super) struct Process {
+    panics: IntCounter,
     cpu_seconds: Counter,
     resident_bytes: IntGauge,
     virtual_bytes: IntGauge,
@@ -30,6 +31,10 @@ impl Process {
         );
         set(&start, now.as_secs());
         Self {
+            panics: new.counter(
+                "holdfast_panics_total",
+                "Panics that failed a request or restarted a controller.",
+            ),
             cpu_seconds: new.add(Counter::new(
                 "process_cpu_seconds_total",
                 "CPU time of the process.",
@@ -58,6 +63,7 @@ impl Process {
 
     /// Updates all metrics. One that cannot be read keeps its last value.
     pub(super) fn refresh(&self) {
+        advance(&self.panics, holdfast_net::panics::count());
         if let Ok(status) = fs::read_to_string("/proc/self/status") {
             let bytes = |key| kilobytes(&status, key).map(|kilobytes| kilobytes * 1024);
             bytes("VmRSS:").inspect(|bytes| set(&self.resident_bytes, *bytes));

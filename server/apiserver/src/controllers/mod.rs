@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use holdfast_machinery::meta::status::Status;
+use holdfast_net::panics::restarting;
 use tokio::time::Instant;
 
 use self::bootstrap::BootstrapState;
@@ -53,10 +54,16 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(3 * 60);
 /// Runs what every member runs, and the controllers whenever this member is the leader. Never returns.
 pub(crate) async fn run(registry: &Registry, host: &dyn Host, bootstrap_state: &BootstrapState) {
     tokio::join!(
-        run_whenever_leader(registry, host, bootstrap_state),
-        availability::run(registry),
-        client_ca::run(registry, host),
-        endpoint_reconciler::advertise(registry)
+        restarting("controllers", || run_whenever_leader(
+            registry,
+            host,
+            bootstrap_state
+        )),
+        restarting("APIService checks", || availability::run(registry)),
+        restarting("client CA publisher", || client_ca::run(registry, host)),
+        restarting("endpoint lease", || endpoint_reconciler::advertise(
+            registry
+        ))
     );
 }
 

@@ -10,6 +10,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::{io, thread};
 
 use bcrypt::{BcryptError, Version};
+use holdfast_net::panics;
 use holdfast_store::internal::types::NodeError;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};

@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::stream;
+use holdfast_net::panics;
 use holdfast_proto::etcd::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use holdfast_state::StoreError;
 use holdfast_state::backup::export::ExportError;
@@ -44,7 +45,9 @@ pub(crate) async fn snapshot(
     let (chunks, mut received) = channel::<Chunk>(CHANNEL_CAPACITY);
     let member = service.member.clone();
     tokio::task::spawn_blocking(move || {
-        let done = export_and_send(&member, &chunks);
+        let Ok(done) = panics::catch("snapshot", || export_and_send(&member, &chunks)) else {
+            return;
+        };
         if let Err(status) = &done {
             tracing::warn!(
                 reason = status.message(),

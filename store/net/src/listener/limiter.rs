@@ -14,6 +14,9 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 
+use crate::body::{BodyAborted, panic_trailers};
+use crate::panics;
+
 /// One in this many slots is kept free, but at least [`MIN_HEADROOM`].
 const HEADROOM_DIVISOR: usize = 16;
 const MIN_HEADROOM: usize = 4;
@@ -281,18 +284,20 @@ type AcquirePermit =
     Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
 
 /// A response body. Its connection counts as busy until the body is dropped.
-pub(super) struct ResponseBody<B> {
-    body: B,
+pub(super) struct ResponseBody {
+    body: crate::body::Body,
+    is_grpc: bool,
     /// Bytes returned since the body last blocked.
     sent: usize,
     permit: Option<AcquirePermit>,
     busy: ActiveRequest,
 }
 
-impl<B> ResponseBody<B> {
-    pub(super) fn new(body: B, busy: ActiveRequest) -> Self {
+impl ResponseBody {
+    pub(super) fn new(body: crate::body::Body, busy: ActiveRequest, is_grpc: bool) -> Self {
         Self {
             body,
+            is_grpc,
             sent: 0,
             permit: None,
             busy,
@@ -300,14 +305,14 @@ impl<B> ResponseBody<B> {
     }
 }
 
-impl<B: Body + Unpin> Body for ResponseBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
+impl Body for ResponseBody {
+    type Data = bytes::Bytes;
+    type Error = BodyAborted;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
+    ) -> Poll<Option<Result<Frame<bytes::Bytes>, BodyAborted>>> {
         let this = self.get_mut();
         // Hold the permit only while producing the next chunk: the client may stop reading.
         let mut _permit = None;
@@ -320,7 +325,12 @@ impl<B: Body + Unpin> Body for ResponseBody<B> {
             _permit = ready!(permit.as_mut().poll(context)).ok();
             (this.sent, this.permit) = (0, None);
         }
-        let polled = Pin::new(&mut this.body).poll_frame(context);
+        let Ok(polled) = panics::catch("response", || Pin::new(&mut this.body).poll_frame(context))
+        else {
+            this.body = crate::body::Body::Empty;
+            let trailers = this.is_grpc.then(|| Frame::trailers(panic_trailers()));
+            return Poll::Ready(Some(trailers.ok_or(BodyAborted)));
+        };
         match &polled {
             Poll::Ready(Some(Ok(frame))) => {
                 this.sent += frame.data_ref().map_or(0, Buf::remaining);

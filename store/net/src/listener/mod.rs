@@ -11,6 +11,8 @@
 //! - concurrent streams per connection: the limit is advertised, and the client waits or the stream is rejected;
 //! - open requests per shard: a connection that has more than the remaining capacity gets status 429;
 //! - bytes buffered for sending on a stream: the body is not polled.
+//!
+//! A panic in a handler or in its response body fails only that request.
 
 mod coalesce;
 mod limiter;
@@ -29,8 +31,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coalesce::Coalescing;
 use futures_util::future::BoxFuture;
-use http::header::CONNECTION;
-use http::{Request, Response, StatusCode};
+use http::header::{CONNECTION, CONTENT_TYPE};
+use http::{HeaderValue, Request, Response, StatusCode};
+use http_body_util::Full;
 use hyper::rt::Executor;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
@@ -47,7 +50,8 @@ use tokio::sync::{Notify, watch};
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
-use crate::body::{Body, UpgradeHandler};
+use crate::body::{Body, UpgradeHandler, panic_trailers};
+use crate::panics::{self, Panicked};
 use crate::tls::{PresentedCertificate, Tls};
 
 /// The HTTP/2 connection preface.
@@ -417,7 +421,12 @@ fn dispatch(
     let shared = shared.clone();
     shard.spawn(async move {
         let served = match stream.attach() {
-            Ok(stream) => serve(&shared, &slot, (stream, address, schemes)).await,
+            Ok(stream) => {
+                let served = pin!(serve(&shared, &slot, (stream, address, schemes)));
+                panics::catch_async("connection", served)
+                    .await
+                    .unwrap_or(Ok(()))
+            }
             Err(error) => Err(error.into()),
         };
         if let Err(error) = served {
@@ -472,13 +481,18 @@ async fn serve(
         let connection = connection.clone();
         let busy = ActiveRequest::new(&state);
         let mut request = RequestBody::wrap(request, &budget);
+        let content_type = request.headers().get(CONTENT_TYPE);
+        let is_grpc =
+            content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         let on_upgrade = request.extensions_mut().remove();
         async move {
             let (service, peer, upgrade, go_away) = &*connection;
             let mut response = if busy.exceeds_limit() {
                 too_many_requests()
             } else {
-                service.respond(peer, request).await
+                let mut handler = service.respond(peer, request);
+                let handled = panics::catch_async("request", handler.as_mut()).await;
+                handled.unwrap_or_else(|Panicked| internal_error(is_grpc))
             };
             upgrade.take_handler(on_upgrade, response.body_mut());
             if protocol == Protocol::Http2
@@ -489,7 +503,7 @@ async fn serve(
             {
                 go_away.notify_one();
             }
-            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, busy)))
+            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, busy, is_grpc)))
         }
     });
     let shutdown = async move {
@@ -566,6 +580,21 @@ impl PendingUpgrade {
         }
         Ok(())
     }
+}
+
+/// Returns the response to a request whose handler panicked.
+fn internal_error(is_grpc: bool) -> Response<Body> {
+    let mut response = Response::new(Body::Empty);
+    if is_grpc {
+        *response.headers_mut() = panic_trailers();
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    } else {
+        *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+        *response.body_mut() = Body::Other(Box::pin(Full::from(Panicked::MESSAGE)));
+    }
+    response
 }
 
 /// Returns a 429 response, which gRPC clients map to `UNAVAILABLE`.

@@ -5,6 +5,7 @@ pub(crate) mod cross_site;
 pub(crate) mod impersonation;
 pub(crate) mod priority;
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use holdfast_machinery::auth::{Attributes, UserInfo};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody};
+use holdfast_net::panics;
 use http::header::CONNECTION;
 use http::{HeaderValue, Response, StatusCode};
 
@@ -79,7 +81,7 @@ impl Handler {
             error_warnings: Vec::new(),
         };
         let response = match cross_site_check {
-            Ok(()) => self.run_filters(&mut context).await,
+            Ok(()) => self.run_contained(&mut context).await,
             Err(error) => {
                 if let Some(audit) = &self.audit {
                     context.audit_context = audit.begin(peer, &context.info, None);
@@ -115,6 +117,19 @@ impl Handler {
             .insert(response::AUDIT_ID.clone(), id);
         self.record(&context, response.status());
         response
+    }
+
+    /// Runs the filters and the handler, and turns a panic into an error.
+    async fn run_contained(
+        self: &Arc<Self>,
+        context: &mut RequestContext<'_>,
+    ) -> Result<Response<Body>, Status> {
+        let result = panics::catch_async("request", pin!(self.run_filters(context))).await;
+        result.unwrap_or_else(|panicked| {
+let user = context.user.as_ref().map_or("", |user| &user.name);
+tracing::error!(verb = %context.info.verb, path = context.info.uri.path(), user, "a request caused a panic");
+Err(Status::internal_error(&panicked.to_string()))
+})
     }
 
     async fn run_filters(

@@ -17,6 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
+use holdfast_net::panics;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
@@ -222,7 +223,7 @@ impl Cacher {
             resource: resource.clone(),
             node_name: has_node_index(resource).then(|| Projection::new([["spec", "nodeName"]])),
         };
-        tokio::spawn(task.run(snapshot));
+        panics::spawn("cacher", task.run(snapshot));
         dispatcher
     }
 }
@@ -237,6 +238,18 @@ struct DispatchTask {
     node_name: Option<Projection>,
 }
 
+impl Drop for DispatchTask {
+    /// Stops the dispatcher, also after a panic.
+    fn drop(&mut self) {
+        self.dispatcher.indexed_revision.send_replace(0);
+        // This ends all subscriptions. Their clients reconnect and get a new dispatcher.
+        let mut state = self.dispatcher.state.lock();
+        state.is_stopped = true;
+        state.all = broadcast::channel(1).0;
+        state.by_node.clear();
+    }
+}
+
 impl DispatchTask {
     /// Dispatches events until there are no subscribers.
     async fn run(mut self, snapshot: Snapshot) {
@@ -244,12 +257,6 @@ impl DispatchTask {
             drop(snapshot);
             self.dispatch_events().await;
         }
-        self.dispatcher.indexed_revision.send_replace(0);
-        // This ends all subscriptions. Their clients reconnect and get a new dispatcher.
-        let mut state = self.dispatcher.state.lock();
-        state.is_stopped = true;
-        state.all = broadcast::channel(1).0;
-        state.by_node.clear();
     }
 
     /// Builds the node index.
