@@ -198,6 +198,8 @@ pub struct Options {
     pub port: u16,
     /// The address that this member advertises there while it has a leader.
     pub advertise_address: Option<IpAddr>,
+    /// The deadline of all requests except the long-running ones.
+    pub request_timeout: Duration,
     /// Requests that take longer than this are logged.
     pub slow_request_threshold: Duration,
     /// The range of cluster IPs.

@@ -6,7 +6,7 @@
 //!
 //! A module only imports modules of the layers listed before it:
 //!
-//! 1. [`json`], [`meta`], [`resource`], [`regexp`], `strfmt`: values and their string formats;
+//! 1. [`json`], [`meta`], [`resource`], [`regexp`], [`strfmt`]: values and their string formats;
 //! 2. [`scheme`]: API resources, their schemas and their defaults;
 //! 3. [`selector`], [`serializer`], `pruning`, [`conversion`], [`patch`], [`printers`], [`openapi`], [`discovery`];
 //! 4. [`validation`], [`cel`], [`auth`];
@@ -34,5 +34,5 @@ pub mod scheme;
 pub mod selector;
 pub mod serializer;
 pub mod strategy;
-mod strfmt;
+pub mod strfmt;
 pub mod validation;

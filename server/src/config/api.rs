@@ -299,3 +299,10 @@ pub(super) fn service_cidr(values: &Values) -> Result<ServiceCidr, ConfigError> 
         )
     })
 }
+
+/// Parses `--request-timeout`.
+pub(super) fn request_timeout(values: &Values) -> Result<std::time::Duration, ConfigError> {
+    let timeout = Some(values.duration("request-timeout")).filter(|timeout| !timeout.is_zero());
+    timeout
+        .ok_or_else(|| ConfigError::Invalid("--request-timeout must be greater than 0".to_owned()))
+}

@@ -94,6 +94,8 @@ pub struct Config {
     pub keepalive_interval: Option<Duration>,
     /// The timeout of a keepalive ping.
     pub keepalive_timeout: Duration,
+    /// The deadline of Kubernetes requests.
+    pub api_request_timeout: Duration,
     /// Requests slower than this are logged.
     pub slow_request: Duration,
     /// Whether latency histograms are kept for each gRPC method.
@@ -477,6 +479,7 @@ impl Config {
             max_concurrent_streams: values.number("max-concurrent-streams"),
             keepalive_interval: (!keepalive_interval.is_zero()).then_some(keepalive_interval),
             keepalive_timeout: values.duration("grpc-keepalive-timeout"),
+            api_request_timeout: api::request_timeout(values)?,
             slow_request: values.duration("warning-unary-request-duration"),
             has_extensive_metrics: values.string("metrics") == "extensive",
             client_shards: match values.number("client-shards") {

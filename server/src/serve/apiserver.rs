@@ -68,6 +68,7 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
         max_request_bytes: config.store.max_request_bytes,
         port,
         advertise_address: config.endpoint_address(),
+        request_timeout: config.api_request_timeout,
         slow_request_threshold: config.slow_request,
         service_cidr: config.service_cidr,
         request_header_ca: bundles.request_header.clone(),

@@ -1,5 +1,6 @@
 //! Routes an authorized request. For a resource request, builds a [`Request`], acquires a seat and calls the registry.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited, StreamBody};
 use tokio::runtime::Handle;
 
-use super::filters::RequestContext;
+use super::filters::{RequestContext, deadline};
 use super::{Handler, connect};
 use crate::aggregator::Backend;
 use crate::authentication::preconditions::AuthContext;
@@ -160,6 +161,7 @@ impl Handler {
             body: Bytes::new(),
             is_internal: false,
             bulkhead: None,
+            deadline: context.deadline,
             recorder: Recorder::default(),
         };
         if !info.is_read() {
@@ -346,7 +348,11 @@ impl Handler {
             (None, Some(bulkhead)) => &bulkhead.large_requests,
             (None, None) => &self.large_requests,
         };
-        let work = move |_: &CancellationFlag| runtime.block_on(handler.registry.handle(&request));
+        let work = move |_: &CancellationFlag| {
+            // The thread outlives a caller that has timed out.
+            let handled = pin!(handler.registry.handle(&request));
+            runtime.block_on(deadline::enforce(request.deadline, false, handled))
+        };
         let result = large_requests
             .run(Some(LARGE_REQUEST_QUEUE_TIMEOUT), work)
             .await;

@@ -158,6 +158,7 @@ impl Registry {
             body: Bytes::new(),
             is_internal: true,
             bulkhead: None,
+            deadline: None,
             recorder: Recorder::default(),
         }
     }

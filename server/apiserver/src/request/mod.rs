@@ -45,6 +45,7 @@ pub(crate) struct Request {
     /// Set for a write that may call admission webhooks.
     pub(crate) bulkhead: Option<Arc<Bulkhead>>,
     pub(crate) recorder: Recorder,
+    pub(crate) deadline: Option<tokio::time::Instant>,
 }
 
 impl Request {

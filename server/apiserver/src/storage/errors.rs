@@ -47,6 +47,7 @@ impl StorageError {
         let cause = match &self {
             Self::Interrupted(cause) => cause,
             Self::NoLeader => "no leader",
+            Self::Stopped => "the node is stopping",
             _ => return self.into(),
         };
         Status::new(
@@ -60,12 +61,12 @@ impl StorageError {
 impl From<StorageError> for Status {
     fn from(error: StorageError) -> Self {
         let unavailable = |message: &str| Self::new(Reason::ServiceUnavailable, message);
+        // No `Retry-After`: client-go would repeat the write.
         let indeterminate = |cause: &str| {
             Self::new(
                 Reason::Timeout,
                 format!("{cause}: the change may or may not have happened"),
             )
-            .with_retry_after(1)
         };
         match error {
             StorageError::Compacted { requested, compacted } => error::resource_version_too_old(requested, compacted),

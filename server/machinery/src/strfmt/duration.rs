@@ -16,7 +16,7 @@ const UNITS: [(i64, &[&str], &str); 8] = [
 ];
 
 /// Parses a duration such as `1h30m` into nanoseconds, like Go's `time.ParseDuration`.
-pub(crate) fn parse_go_duration(input: &str) -> Option<i64> {
+pub fn parse_go_duration(input: &str) -> Option<i64> {
     let mut rest =
         Some(input.strip_prefix(['+', '-']).unwrap_or(input)).filter(|rest| !rest.is_empty())?;
     if rest == "0" {

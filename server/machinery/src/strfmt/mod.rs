@@ -7,7 +7,8 @@ mod network;
 mod time;
 mod uri;
 
-pub(crate) use duration::{parse_go_duration, parse_openapi_duration};
+pub use duration::parse_go_duration;
+pub(crate) use duration::parse_openapi_duration;
 
 /// Returns whether a string is valid in a format.
 pub(crate) type Validator = fn(&str) -> bool;

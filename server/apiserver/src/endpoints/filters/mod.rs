@@ -1,7 +1,8 @@
-//! The filters that every request passes through: cross-site check, authentication, audit, impersonation and
-//! authorization.
+//! The filters that every request passes through: cross-site check, deadline, authentication, audit, impersonation
+//! and authorization.
 
 pub(crate) mod cross_site;
+pub(crate) mod deadline;
 pub(crate) mod impersonation;
 pub(crate) mod priority;
 
@@ -16,6 +17,7 @@ use holdfast_net::listener::{Peer, RequestBody};
 use holdfast_net::panics;
 use http::header::CONNECTION;
 use http::{HeaderValue, Response, StatusCode};
+use tokio::time::Instant;
 
 use super::Handler;
 use super::handlers::LazyBody;
@@ -47,6 +49,7 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) peer: &'a Peer,
     pub(crate) info: Arc<RequestInfo>,
     pub(crate) body: LazyBody,
+    pub(crate) deadline: Option<Instant>,
     pub(crate) audit_context: AuditContext,
     /// The user, once authenticated.
     user: Option<Arc<UserInfo>>,
@@ -75,6 +78,7 @@ impl Handler {
                 bytes: Bytes::new(),
             },
             audit_context: AuditContext::default(),
+            deadline: None,
             user: None,
             is_served_resource: false,
             is_forwarded: false,
@@ -119,12 +123,21 @@ impl Handler {
         response
     }
 
-    /// Runs the filters and the handler, and turns a panic into an error.
+    /// Runs the filters and the handler until the deadline, and turns a panic into an error.
     async fn run_contained(
         self: &Arc<Self>,
         context: &mut RequestContext<'_>,
     ) -> Result<Response<Body>, Status> {
-        let result = panics::catch_async("request", pin!(self.run_filters(context))).await;
+        context.deadline = self.deadline(&context.info)?;
+        let (deadline, is_read) = (context.deadline, context.info.is_read());
+        let result = {
+            let filters = pin!(self.run_filters(context));
+            panics::catch_async(
+                "request",
+                pin!(deadline::enforce(deadline, is_read, filters)),
+            )
+            .await
+        };
         result.unwrap_or_else(|panicked| {
 let user = context.user.as_ref().map_or("", |user| &user.name);
 tracing::error!(verb = %context.info.verb, path = context.info.uri.path(), user, "a request caused a panic");
@@ -150,10 +163,8 @@ Err(Status::internal_error(&panicked.to_string()))
                     .as_ref()
                     .is_err_and(|error| error.reason == Reason::Conflict);
             if !needs_recheck || auth.holds(&self.storage) {
-                let is_long_running = context.info.verb == "watch"
-                    || matches!(&context.info.path, Path::Ui(name) if self.ui.is_long_running(name));
                 return match response {
-                    Ok(response) if is_long_running => {
+                    Ok(response) if self.is_watch(&context.info) => {
                         Ok(self.stream_while_authorized(response, auth, context))
                     }
                     response => response,

@@ -49,6 +49,9 @@ const FINAL_BOOKMARK_LEAD: Duration = Duration::from_secs(2);
 /// Without `timeoutSeconds`, a watch lasts between this time and twice as long.
 const MIN_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
+/// A longer `timeoutSeconds` is reduced to this, so that the deadline cannot overflow.
+const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// Pending events are coalesced into frames of this size, the largest that every HTTP/2 client accepts.
 const FRAME_BYTES: usize = 16 * 1024;
 
@@ -226,7 +229,9 @@ impl Registry {
             ends_with_bookmark: sends_initial == Some(true) && query.is_true("allowWatchBookmarks"),
         };
         let timeout = match query.get_int("timeoutSeconds") {
-            Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()),
+            Some(seconds) if seconds > 0 => {
+                Duration::from_secs(seconds.unsigned_abs()).min(MAX_TIMEOUT)
+            }
             _ => {
                 let jitter = f64::from(u16::from_be_bytes(meta::random())) / 65_536.0;
                 MIN_TIMEOUT + MIN_TIMEOUT.mul_f64(jitter)
