@@ -1,5 +1,6 @@
 //! Errors that several modules return.
 
+use holdfast_machinery::budget::Exceeded;
 use holdfast_machinery::meta::status::{Reason, Status};
 
 /// Replaces text that may quote a Secret or another confidential object.
@@ -43,6 +44,18 @@ pub(crate) fn storage_unreadable() -> Status {
         Reason::InternalError,
         "the database cannot be read; see the server's log",
     )
+}
+
+/// Returns the error for a write that ran out of budget before it was committed.
+pub(crate) fn budget_exceeded(limit: Exceeded) -> Status {
+    let resource = match limit {
+        Exceeded::Memory => "memory",
+        Exceeded::Work => "CPU time",
+    };
+    let message = format!(
+        "processing the object takes too much {resource}, so it was not written; use fewer items or shorter values"
+    );
+    Status::new(Reason::RequestEntityTooLarge, message)
 }
 
 /// Returns the error for an exhausted IP or port range.

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use serde::Deserialize as _;
 
+use crate::budget::Lazy;
 use crate::json::{Value, json};
 use crate::meta::version::VersionPriority;
 use crate::scheme::api_resource::{ApiResource, Scheme};
@@ -162,7 +162,7 @@ fn without_builtin_kinds(definition: &Value) -> Value {
 
 /// Returns whether a group is built in. Such a group is never forwarded.
 pub fn is_builtin(group: &str) -> bool {
-    static GROUPS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+    static GROUPS: Lazy<BTreeSet<&str>> = Lazy::new(|| {
         let resources = Scheme::builtin().all().iter();
         resources.map(|resource| &*resource.group).collect()
     });

@@ -6,7 +6,7 @@
 //!
 //! A module only imports modules of the layers listed before it:
 //!
-//! 1. [`json`], [`meta`], [`resource`], [`regexp`], [`strfmt`]: values and their string formats;
+//! 1. [`budget`], [`json`], [`meta`], [`resource`], [`regexp`], [`strfmt`]: values and their string formats;
 //! 2. [`scheme`]: API resources, their schemas and their defaults;
 //! 3. [`selector`], [`serializer`], `pruning`, [`conversion`], [`patch`], [`printers`], [`openapi`], [`discovery`];
 //! 4. [`validation`], [`cel`], [`auth`];
@@ -17,6 +17,7 @@ pub mod admission;
 pub mod aggregation;
 pub mod apiextensions;
 pub mod auth;
+pub mod budget;
 pub mod cel;
 pub mod conversion;
 pub mod discovery;

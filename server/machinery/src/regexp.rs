@@ -11,6 +11,8 @@ use regex_syntax::ast::{
 use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Class, Hir, HirKind};
 
+use crate::budget;
+
 /// The maximum total size of the patterns in a CRD. At this size, compiling takes a few hundred milliseconds and 100
 /// MB. Only repeated Unicode classes come close.
 pub(crate) const MAX_PATTERN_SIZE: u64 = 1_000_000;
@@ -47,6 +49,9 @@ impl Pattern {
     /// Returns whether the pattern matches anywhere in a string.
     #[must_use]
     pub fn matches(&self, source: &str) -> bool {
+        // In the worst case, each byte visits each state.
+        let states = usize::try_from(self.size).unwrap_or(usize::MAX);
+        budget::charge_steps(states.saturating_mul(source.len()));
         self.regex().is_none_or(|regex| regex.is_match(source))
     }
 
@@ -353,6 +358,9 @@ fn class<'t>(rest: &'t str, out: &mut String) -> Result<&'t str, &'static str> {
     let mut is_first = true;
     while is_first || !rest.starts_with(']') {
         is_first = false;
+        if rest.starts_with("[:") {
+            budget::charge_steps(rest.len());
+        }
         if rest.starts_with("[:")
             && let Some(end) = rest.find(":]")
         {

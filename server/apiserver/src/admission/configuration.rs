@@ -13,6 +13,7 @@ use bytes::Bytes;
 use holdfast_machinery::admission::policy::{Binding, Policy};
 use holdfast_machinery::admission::webhook::Webhook;
 use holdfast_machinery::admission::{Attributes, GROUP, Operation};
+use holdfast_machinery::budget;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::Scheme;
@@ -104,6 +105,10 @@ impl Admission {
         if self.is_current(&cached, &self.storage.snapshot())? {
             return Ok(cached);
         }
+        budget::exempt(|| self.build_configuration())
+    }
+
+    fn build_configuration(&self) -> Result<Arc<Configuration>, Status> {
         let _building = self.configurations.building.lock();
         let (cached, snapshot) = (self.configurations.cached(), self.storage.snapshot());
         if self.is_current(&cached, &snapshot)? {

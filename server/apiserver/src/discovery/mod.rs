@@ -7,9 +7,10 @@
 pub(crate) mod documents;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use holdfast_machinery::aggregation::RemoteApi;
+use holdfast_machinery::budget::Lazy;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
@@ -71,7 +72,7 @@ impl ResourceSet {
 /// Holds the current resource set.
 pub(crate) struct ResourceSetCache {
     /// Lazy, because a node that serves only etcd clients never needs it, and should not load the schemas.
-    current: LazyLock<watch::Sender<Arc<ResourceSet>>>,
+    current: Lazy<watch::Sender<Arc<ResourceSet>>>,
     reflector: Reflector,
 }
 
@@ -89,7 +90,7 @@ impl ResourceSetCache {
             }))
         };
         Self {
-            current: LazyLock::new(builtin),
+            current: Lazy::new(builtin),
             reflector: Reflector::new(CRD_PREFIX),
         }
     }

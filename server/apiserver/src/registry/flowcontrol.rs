@@ -1,7 +1,6 @@
 //! FlowSchemas and PriorityLevelConfigurations. Those named `exempt` and `catch-all` have a fixed spec.
 
-use std::sync::LazyLock;
-
+use holdfast_machinery::budget::Lazy;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::{ErrorType, FieldError, Status};
 
@@ -12,7 +11,7 @@ use crate::request::Request;
 use crate::storage::Txn;
 
 /// The built-in objects of both kinds.
-pub(crate) static BUILTIN: LazyLock<Vec<Value>> = LazyLock::new(|| {
+pub(crate) static BUILTIN: Lazy<Vec<Value>> = Lazy::new(|| {
     serde_saphyr::from_str(include_str!("flowcontrol.yaml"))
         .expect("the embedded flowcontrol.yaml is valid")
 });

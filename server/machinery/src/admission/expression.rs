@@ -1,9 +1,10 @@
 //! The CEL environment of policies and of match conditions.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use bumpalo::Bump;
 
+use crate::budget::Lazy;
 use crate::cel::{
     AUTHORIZER, AuthorizationCheck, AuthorizationDecision, Budget, Composition, DeclType,
     EvalError, Evaluator, Program, RESOURCE_CHECK, Type,
@@ -244,7 +245,7 @@ impl<'a> Evaluation<'a> {
 }
 
 /// The types of `request`, of `namespaceObject`, and of an object without fields.
-static TYPES: LazyLock<[Arc<DeclType>; 3]> = LazyLock::new(|| {
+static TYPES: Lazy<[Arc<DeclType>; 3]> = Lazy::new(|| {
     let object = |properties: Value| json!({ "type": "object", "properties": properties });
     let list = |items: &Value| json!({ "type": "array", "items": items });
     let map = |values: &Value| json!({ "type": "object", "additionalProperties": values });

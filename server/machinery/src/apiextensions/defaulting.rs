@@ -1,6 +1,7 @@
 //! Defaulting of custom resources.
 
 use super::CrdInfo;
+use crate::budget;
 use crate::json::Value;
 use crate::scheme::schema::constraints::{
     FieldLookup, contains, declared_schema, default, field, is_nullable,
@@ -54,6 +55,7 @@ fn default_children(value: &mut Value, schema: &Schema, budget: &mut Budget) {
     match (value, &schema.shape) {
         (Value::Object(object), Shape::Object(fields)) => {
             for (name, field) in fields.fields.iter() {
+                budget::charge_steps(budget::NODE_STEPS);
                 let Some(schema) = declared_schema(field) else {
                     continue;
                 };

@@ -1,9 +1,8 @@
 //! The Node authorizer: a kubelet may access its own Node, its own pods, and the objects that those pods reference.
 
-use std::sync::LazyLock;
-
 use super::rbac::PolicyRule;
 use super::{Attributes, bootstrap_policy, str_at, values_at};
+use crate::budget::Lazy;
 use crate::json::Value;
 /// The annotation that marks a mirror pod, which represents a static pod.
 pub use crate::meta::MIRROR_POD_ANNOTATION;
@@ -21,7 +20,7 @@ pub enum Decision {
 }
 
 /// The static rules for resources that [`authorize`] does not handle specially.
-static RULES: LazyLock<Vec<PolicyRule>> = LazyLock::new(|| {
+static RULES: Lazy<Vec<PolicyRule>> = Lazy::new(|| {
     let role = bootstrap_policy::builtin()
         .into_iter()
         .find(|role| role["metadata"]["name"] == "system:node");

@@ -20,7 +20,6 @@ mod versions;
 mod walk;
 
 use std::borrow::Cow;
-use std::sync::LazyLock;
 
 use fieldpath::Set;
 pub use managed_fields::equal_ignoring_timestamps;
@@ -33,13 +32,14 @@ pub use versions::Converted;
 use versions::Version;
 use walk::{Changes, Comparer};
 
+use crate::budget::Lazy;
 use crate::json::{Value, json};
 use crate::meta::status::Status;
 use crate::scheme::api_resource::ApiResource;
 use crate::scheme::defaulting;
 
 /// Fields that are never tracked in `managedFields`.
-static UNTRACKED: LazyLock<Set> = LazyLock::new(|| {
+static UNTRACKED: Lazy<Set> = Lazy::new(|| {
     Set::from_paths(&[
         "apiVersion",
         "kind",

@@ -1,11 +1,11 @@
 //! Loads the table of reset fields and schema overrides.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use serde::Deserialize;
 
 use super::fieldpath::Set;
+use crate::budget::Lazy;
 use crate::json::{Map, Value};
 use crate::scheme::api_resource::ApiResource;
 use crate::scheme::schema::{Model, Models};
@@ -42,7 +42,7 @@ pub(super) struct Table {
     pub(super) raw: Option<Model>,
 }
 
-pub(super) static TABLE: LazyLock<Table> = LazyLock::new(|| {
+pub(super) static TABLE: Lazy<Table> = Lazy::new(|| {
     let file: File = serde_saphyr::from_str(include_str!("../../data/server_side_apply.yaml"))
         .expect("the embedded table is valid");
     let sets = |paths: Paths| {

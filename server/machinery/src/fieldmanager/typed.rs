@@ -1,15 +1,15 @@
 //! Schemas as server-side apply sees them: which values are atomic, and how list items are identified.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
 use super::fieldpath::{ElementKind, PathElement, write_escaped};
 use super::table::{Overrides, TABLE};
+use crate::budget::{self, Lazy};
 use crate::json::Value;
 use crate::patch;
 use crate::scheme::schema::{Format, ListType, Model, Models, Schema, Shape};
 
-static UNTYPED: LazyLock<Schema> = LazyLock::new(Schema::default);
+static UNTYPED: Lazy<Schema> = Lazy::new(Schema::default);
 
 /// No more errors are collected once they reach this size.
 pub(super) const MAX_ERROR_BYTES: usize = 256 * 1024;
@@ -194,6 +194,7 @@ impl<'s> Type<'s> {
                 .as_ref(),
         };
         let mut keys: Vec<&str> = keys.iter().map(|name| &**name).collect();
+        budget::charge_steps(keys.len() * budget::NODE_STEPS);
         keys.sort_unstable();
         let mut text = String::with_capacity(48);
         text.push('{');
@@ -207,6 +208,8 @@ impl<'s> Type<'s> {
             text.push_str(&value.to_string());
         }
         text.push('}');
+        budget::charge_bytes(text.len());
+
         PathElement::new(ElementKind::Keys, text)
     }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Map, Number, Text, Value};
+use super::{Map, Number, Text, Value, charged};
 
 /// Builds a value from a JSON literal with embedded Rust expressions, which are cloned. A key that is more than one
 /// token needs parentheses.
@@ -70,15 +70,15 @@ simple! {
     u8, u16, u32, u64, usize, i32, i64 => |number| Self::Number(number.into());
     Number => |number| Self::Number(number);
     f64 => |number| Number::from_f64(number).map_or(Self::Null, Self::Number);
-    String, Cow<'_, str> => |string| Self::String(string.into());
-    Text => |string| Self::String(string);
+    String, Cow<'_, str> => |string| Self::String(charged(string.into()));
+    Text => |string| Self::String(charged(string));
     Map => |fields| Self::Object(fields);
 }
 
 impl From<&str> for Value {
     #[inline]
     fn from(string: &str) -> Self {
-        Self::String(string.into())
+        Self::String(charged(string.into()))
     }
 }
 

@@ -6,14 +6,23 @@ use std::hash::{Hash, Hasher};
 use std::{fmt, ops, slice, vec};
 
 use super::{Text, Value};
+use crate::budget;
 
 /// The maximum length of the `Vec` representation; larger maps become a B-tree. Otherwise a client could make each of a
 /// million inserts shift all other entries.
 pub(super) const MAX_SMALL_LEN: usize = 32;
 
+const ENTRY_BYTES: usize = size_of::<(Text, Value)>();
+
 /// A JSON object, sorted by key.
-#[derive(Clone)]
 pub struct Map(Fields);
+
+impl Clone for Map {
+    fn clone(&self) -> Self {
+        budget::charge_bytes(self.keys().map(|name| ENTRY_BYTES + name.len()).sum());
+        Self(self.0.clone())
+    }
+}
 
 type Fields = Either<Vec<(Text, Value)>, Box<BTreeMap<Text, Value>>>;
 
@@ -128,7 +137,7 @@ impl Map {
     }
 
     fn set(&mut self, name: Text, value: Value) -> Option<Value> {
-        match self.reserve_one() {
+        match self.reserve_one(&name) {
             Small(fields) => match index(fields, &name) {
                 Ok(index) => Some(std::mem::replace(&mut fields[index].1, value)),
                 Err(index) => {
@@ -146,7 +155,9 @@ impl Map {
     }
 
     /// Returns the storage, prepared for one more entry.
-    fn reserve_one(&mut self) -> &mut Fields {
+    fn reserve_one(&mut self, name: &str) -> &mut Fields {
+        // A map that grows has spare capacity.
+        budget::charge_bytes(2 * ENTRY_BYTES + name.len());
         match &mut self.0 {
             Small(fields) if fields.len() >= MAX_SMALL_LEN => {
                 self.0 = Large(Box::new(fields.drain(..).collect()))
@@ -224,7 +235,7 @@ impl<'a> Entry<'a> {
     /// Inserts the result of the closure if the entry is vacant, and returns the entry's value.
     pub fn or_insert_with(self, default: impl FnOnce() -> Value) -> &'a mut Value {
         let Self(map, name) = self;
-        match map.reserve_one() {
+        match map.reserve_one(&name) {
             Small(fields) => {
                 let index = index(fields, &name).unwrap_or_else(|index| {
                     fields.insert(index, (name, default()));

@@ -23,10 +23,14 @@ pub use serde_json::Number;
 pub use self::build::ToJson;
 pub use self::map::Map;
 pub(crate) use self::map::are_equal;
+use crate::budget;
 pub use crate::json_tree as json;
 
+/// Reading a longer string is charged like copying it, because the caller may well do that.
+const MAX_FREE_READ_BYTES: usize = 256;
+
 /// A JSON value.
-#[derive(Clone, Default, Eq, Hash)]
+#[derive(Default, Eq, Hash)]
 #[expect(missing_docs, reason = "the variants are the JSON types")]
 #[allow(
     clippy::derived_hash_with_manual_eq,
@@ -40,6 +44,31 @@ pub enum Value {
     String(Text),
     Array(Vec<Value>),
     Object(Map),
+}
+
+impl Clone for Value {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Null => Self::Null,
+            Self::Bool(value) => Self::Bool(*value),
+            Self::Number(number) => Self::Number(number.clone()),
+            Self::String(string) => string.clone().into(),
+            Self::Array(items) => {
+                budget::charge_bytes(size_of_val(&items[..]));
+                Self::Array(items.clone())
+            }
+            Self::Object(fields) => Self::Object(fields.clone()),
+        }
+    }
+}
+
+/// Charges a new string to the budget.
+#[inline]
+fn charged(string: Text) -> Text {
+    if string.is_heap_allocated() {
+        budget::charge_bytes(string.len());
+    }
+    string
 }
 
 impl PartialEq for Value {
@@ -81,9 +110,27 @@ impl Value {
     accessors!(is_number, as_number -> &Number, Number(number) => Some(number));
     accessors!(is_i64, as_i64 -> i64, Number(number) => number.as_i64());
     accessors!(is_u64, as_u64 -> u64, Number(number) => number.as_u64());
-    accessors!(is_string, as_str -> &str, String(string) => Some(string));
     accessors!(is_array, as_array -> &Vec<Self>, Array(items) => Some(items));
     accessors!(is_object, as_object -> &Map, Object(fields) => Some(fields));
+
+    /// Returns whether the value is a string.
+    #[inline]
+    pub fn is_string(&self) -> bool {
+        matches!(self, Self::String(_))
+    }
+
+    /// Returns the value if it is a string.
+    #[inline]
+    pub fn as_str(&self) -> Option<&str> {
+        let Self::String(string) = self else {
+            return None;
+        };
+        let string = string.as_str();
+        if string.len() > MAX_FREE_READ_BYTES {
+            budget::charge_bytes(string.len());
+        }
+        Some(string)
+    }
 
     /// Returns whether the value is null.
     #[inline]
@@ -93,7 +140,9 @@ impl Value {
 
     /// Returns the items of an array. Any other value has none.
     pub fn items(&self) -> &[Self] {
-        self.as_array().map_or(&[], Vec::as_slice)
+        let items = self.as_array().map_or(&[][..], Vec::as_slice);
+        budget::charge_steps(items.len() * budget::NODE_STEPS);
+        items
     }
 
     /// Returns the string, or an empty one for any other value.
@@ -238,10 +287,10 @@ macro_rules! equal {
 }
 
 equal! {
-    str => |tree, string| tree.as_str() == Some(string);
-    &str => |tree, string| tree.as_str() == Some(*string);
-    String => |tree, string| tree.as_str() == Some(string.as_str());
-    Text => |tree, string| tree.as_str() == Some(string.as_str());
+    str => |tree, string| matches!(tree, Value::String(own) if own.as_str() == string);
+    &str => |tree, string| *tree == **string;
+    String => |tree, string| *tree == **string;
+    Text => |tree, string| *tree == **string;
     bool => |tree, value| tree.as_bool() == Some(*value);
     i32 => |tree, number| tree.as_i64() == Some(i64::from(*number));
     i64 => |tree, number| tree.as_i64() == Some(*number);

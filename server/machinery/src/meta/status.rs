@@ -1,5 +1,6 @@
 //! API errors: the `Status` object, its reasons, and field errors.
 
+use crate::budget;
 use crate::json::{Value, json};
 
 /// The reason for a failure (`StatusReason`). It determines the HTTP status code.
@@ -163,11 +164,13 @@ pub struct FieldError {
 impl FieldError {
     /// Creates an error without a value.
     pub fn new(field: impl Into<String>, error_type: ErrorType, detail: impl Into<String>) -> Self {
+        let (field, detail) = (field.into(), detail.into());
+        budget::charge_bytes(field.len() + detail.len());
         Self {
-            field: field.into(),
+            field,
             error_type,
             value: None,
-            detail: detail.into(),
+            detail,
         }
     }
 

@@ -1,10 +1,10 @@
 //! The schema definitions that documents reference, indexed by name and by kind.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::LazyLock;
 
 use super::custom::{SchemaBuilder, SpecVersion, TypeMeta, definition_name};
 use super::v2;
+use crate::budget::Lazy;
 use crate::json::{Map, Text, Value, json};
 use crate::scheme::api_resource::ApiResource;
 use crate::scheme::schema;
@@ -43,7 +43,7 @@ impl Definitions {
 
     /// Returns the few definitions that custom resources need. These are cached.
     pub(super) fn common() -> &'static Self {
-        static COMMON_ONLY: LazyLock<Definitions> = LazyLock::new(|| {
+        static COMMON_ONLY: Lazy<Definitions> = Lazy::new(|| {
             let all = Definitions::builtin();
             let references = COMMON.map(|name| json!({ "$ref": format!("{REF_PREFIX}{name}") }));
             let mut common = Definitions::default();

@@ -1,12 +1,12 @@
 //! Parses `columns.yaml` into a table layout for each kind.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 use serde::Deserialize;
 
 use super::expression::{Context, Expression};
 use super::{Cells, Column};
+use crate::budget::Lazy;
 use crate::json::{Map, Value, json};
 use crate::scheme::schema;
 
@@ -46,8 +46,8 @@ pub(super) struct Layouts {
 }
 
 /// The built-in layouts.
-pub(super) static LAYOUTS: LazyLock<Layouts> =
-    LazyLock::new(|| Layouts::compile(COLUMNS).expect("the embedded columns.yaml is valid"));
+pub(super) static LAYOUTS: Lazy<Layouts> =
+    Lazy::new(|| Layouts::compile(COLUMNS).expect("the embedded columns.yaml is valid"));
 
 /// Returns the layout of a built-in kind.
 pub(super) fn layout_for(group: &str, kind: &str) -> &'static Layout {

@@ -2,12 +2,13 @@
 //! verbs, storage prefix and strategy options. Their schemas are in [`super::schema`].
 
 use std::cmp::Ordering;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use serde::Deserialize;
 
 use super::crd_info::CrdInfo;
 use super::schema::{Model, Models};
+use crate::budget::Lazy;
 use crate::meta::version::VersionPriority;
 
 /// The embedded table of built-in resources.
@@ -167,22 +168,22 @@ fn status_verbs() -> Vec<String> {
 impl ApiResource {
     /// Returns the resource that describes `autoscaling/v1` `Scale`, the object of all `scale` subresources.
     pub fn scale() -> &'static Self {
-        static SCALE: LazyLock<ApiResource> =
-            LazyLock::new(|| ApiResource::of_subresource("autoscaling", "Scale"));
+        static SCALE: Lazy<ApiResource> =
+            Lazy::new(|| ApiResource::of_subresource("autoscaling", "Scale"));
         &SCALE
     }
 
     /// Returns the resource that describes the object of `pods/eviction`.
     pub fn eviction() -> &'static Self {
-        static EVICTION: LazyLock<ApiResource> =
-            LazyLock::new(|| ApiResource::of_subresource("policy", "Eviction"));
+        static EVICTION: Lazy<ApiResource> =
+            Lazy::new(|| ApiResource::of_subresource("policy", "Eviction"));
         &EVICTION
     }
 
     /// Returns the resource that describes the object of `serviceaccounts/token`.
     pub fn token_request() -> &'static Self {
-        static TOKEN_REQUEST: LazyLock<ApiResource> =
-            LazyLock::new(|| ApiResource::of_subresource("authentication.k8s.io", "TokenRequest"));
+        static TOKEN_REQUEST: Lazy<ApiResource> =
+            Lazy::new(|| ApiResource::of_subresource("authentication.k8s.io", "TokenRequest"));
         &TOKEN_REQUEST
     }
 
@@ -275,7 +276,7 @@ impl Scheme {
     ///
     /// Panics if the embedded table is malformed.
     pub fn builtin() -> &'static Self {
-        static BUILTIN: LazyLock<Scheme> = LazyLock::new(|| {
+        static BUILTIN: Lazy<Scheme> = Lazy::new(|| {
             let mut rows: Vec<ApiResource> = serde_saphyr::from_str(BUILTIN_RESOURCES)
                 .expect("the embedded kinds.yaml is valid");
             for row in &mut rows {

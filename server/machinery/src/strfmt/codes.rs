@@ -5,8 +5,8 @@ macro_rules! regex_validators {
     ($($(#[$doc:meta])* $name:ident: $pattern:expr;)*) => {
         $($(#[$doc])*
         pub(super) fn $name(input: &str) -> bool {
-            static PATTERN: std::sync::LazyLock<Option<crate::regexp::Pattern>> =
-                std::sync::LazyLock::new(|| crate::regexp::Pattern::parse($pattern));
+            static PATTERN: crate::budget::Lazy<Option<crate::regexp::Pattern>> =
+                crate::budget::Lazy::new(|| crate::regexp::Pattern::parse($pattern));
             PATTERN.as_ref().is_some_and(|pattern| pattern.matches(input))
         })*
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::budget;
 use crate::json::{Map, Text, Value};
 use crate::resource::quantity::Quantity;
 
@@ -44,6 +45,7 @@ impl<'a> Field<'a> {
 
     /// Returns a child field whose value has already been looked up.
     pub(super) fn child(&self, names: &str, value: &'a Value) -> Self {
+        budget::charge_steps(budget::NODE_STEPS + self.path.len());
         let mut path = String::with_capacity(self.path.len() + 1 + names.len());
         path.push_str(&self.path);
         if !path.is_empty() {
@@ -114,8 +116,11 @@ impl<'a> Field<'a> {
 
     /// Returns the strings in a list.
     pub(crate) fn strings(&self) -> Vec<&'a str> {
-        let items = self.value.as_array().into_iter().flatten();
-        items.filter_map(Value::as_str).collect()
+        self.value
+            .items()
+            .iter()
+            .filter_map(Value::as_str)
+            .collect()
     }
 
     /// Returns the value if it is an integer.
@@ -160,6 +165,7 @@ impl<'a> Field<'a> {
 }
 
 fn subscript(path: &str, key: &str) -> String {
+    budget::charge_steps(budget::NODE_STEPS + path.len() + key.len());
     [path, "[", key, "]"].concat()
 }
 

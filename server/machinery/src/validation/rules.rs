@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::{LazyLock, OnceLock};
+use std::sync::OnceLock;
 
 use regex::Regex;
 use serde::Deserialize;
@@ -10,6 +10,7 @@ use serde::Deserialize;
 use super::checks::{self, Check, Comparison};
 use super::error_list::ErrorList;
 use super::field::Field;
+use crate::budget::Lazy;
 use crate::json::{Text, Value};
 use crate::scheme::api_resource::ApiResource;
 
@@ -183,7 +184,7 @@ impl TryFrom<String> for CheckRef {
 }
 
 fn table() -> &'static HashMap<String, Vec<Rule>> {
-    static TABLE: LazyLock<HashMap<String, Vec<Rule>>> = LazyLock::new(|| {
+    static TABLE: Lazy<HashMap<String, Vec<Rule>>> = Lazy::new(|| {
         let parse = |value| -> HashMap<String, Vec<Rule>> {
             serde_saphyr::from_str(value).expect("the embedded rules are valid")
         };

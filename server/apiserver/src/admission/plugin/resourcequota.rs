@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use holdfast_machinery::admission::resourcequota::QuotaError;
 use holdfast_machinery::admission::{Attributes, Operation, resourcequota};
 use holdfast_machinery::apiextensions::without_conversion;
+use holdfast_machinery::budget;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 
@@ -92,7 +93,7 @@ pub(crate) fn calculate_usage(
         let object = object.map_err(|error| failure = Some(error)).ok()?;
         Some((resource, object))
     });
-    let mut status = resourcequota::calculate_status(quota, decoded);
+    let mut status = budget::exempt(|| resourcequota::calculate_status(quota, decoded));
     if let Some(error) = failure {
         return Err(error);
     }

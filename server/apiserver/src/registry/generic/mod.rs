@@ -16,9 +16,13 @@ mod unsafe_delete;
 pub(crate) mod update;
 pub(crate) mod watch;
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use holdfast_machinery::admission::Operation;
+use holdfast_machinery::budget::Budget;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::scheme::api_resource::ApiResource;
@@ -33,6 +37,7 @@ use super::apiextensions::customresource::{check_crd_current, require_crd_unchan
 use super::core::pod::binding;
 use super::{Registry, strategy_for};
 use crate::admission::Chain;
+use crate::error::budget_exceeded;
 use crate::meta;
 use crate::request::negotiation::Representation;
 use crate::request::{Request, negotiation};
@@ -194,18 +199,26 @@ impl Registry {
             let _memory = self.reserve_memory(request, mutation).await?;
             let mut unchanged = None;
             let mut warnings = Vec::new();
-            let sent = mutation.decode_body(request, &mut warnings)?;
+            let mut budget = Budget::default();
+            let sent = budget.run(|| mutation.decode_body(request, &mut warnings));
+            let sent = sent.map_err(budget_exceeded)??;
             chain.begin_attempt(is_caught_up)?;
-            match self
-                .plan(
+            let planned = {
+                let mut plan = pin!(self.plan(
                     request,
                     &mut chain,
                     (mutation, sent),
                     warnings,
-                    is_caught_up,
-                )
-                .await
-            {
+                    is_caught_up
+                ));
+                let poll =
+                    |context: &mut Context<'_>| match budget.run(|| plan.as_mut().poll(context)) {
+                        Ok(polled) => polled.map(Ok),
+                        Err(limit) => Poll::Ready(Err(budget_exceeded(limit))),
+                    };
+                poll_fn(poll).await?
+            };
+            match planned {
                 Ok(mut plan) if plan.outcome != Outcome::Unchanged && !is_dry_run => {
                     chain.finish_attempt(&mut plan.txn);
                     if let Some(written) = self.commit(request, mutation, plan).await? {

@@ -6,6 +6,7 @@ use super::correlation::OldValue;
 use super::errors::ErrorCollector;
 use crate::apiextensions::CrdInfo;
 use crate::apiextensions::cel_rules::{Rule, RuleTree};
+use crate::budget;
 use crate::cel::{self, Budget};
 use crate::json::Value;
 use crate::meta::status::{ErrorType, FieldError};
@@ -145,6 +146,7 @@ impl Validator {
             self.is_stopped |= self.errors.is_full();
         }
         let field = |name| old_value.and_then(|old_value| old_value.field(name));
+        budget::charge_steps(tree.fields.len() * budget::NODE_STEPS);
         for (name, child) in &tree.fields {
             self.visit(
                 child,

@@ -3,6 +3,7 @@
 use super::correlation::OldValue;
 use super::errors::{ErrorCollector, at_most};
 use super::{list_type, numbers};
+use crate::budget;
 use crate::json::{Map, Value};
 use crate::meta::status::{ErrorType, FieldError};
 use crate::scheme::schema::constraints::{Constraints, FieldLookup, field};
@@ -50,6 +51,12 @@ impl Validator {
         at: &FieldPath<'_>,
     ) -> usize {
         let constraints = schema.constraints.as_deref();
+        let length = if let Value::String(text) = value {
+            text.len()
+        } else {
+            0
+        };
+        budget::charge_steps(budget::NODE_STEPS + length);
         let types = type_names(schema);
         let format = constraints.and_then(|constraints| constraints.format.as_ref());
         if value.is_null() {
@@ -245,6 +252,7 @@ impl Validator {
             Shape::Object(fields) => &fields.required,
             _ => constraints.map_or(&[][..], |constraints| &constraints.required),
         };
+        budget::charge_steps((object.len() + required.len()) * budget::NODE_STEPS);
         for name in required {
             if !object.contains_key(name) {
                 self.errs.required(&FieldPath::Field(at, name));
@@ -334,6 +342,7 @@ fn has_type(shape: &Shape, value: &Value) -> bool {
 
 /// Returns whether a value equals an `enum` entry. Numbers are first converted to the entry's type. Null never matches.
 fn equals_enum_value(value: &Value, choice: &Value) -> bool {
+    budget::charge_steps(budget::NODE_STEPS);
     match (value, choice) {
         (Value::Null, _) | (_, Value::Null) => false,
         (Value::Number(one), Value::Number(other)) if one.is_i64() != other.is_i64() => {

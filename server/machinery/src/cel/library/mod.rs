@@ -29,12 +29,12 @@ mod strings;
 pub(super) mod time;
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
 use super::cost::CostModel;
 use super::interpreter::{EvalError, EvalResult, Meter};
 use super::types::Type;
 use super::value::Val;
+use crate::budget::Lazy;
 
 /// Functions added in Kubernetes 1.37, which only stored expressions may use.
 pub(super) const STORED_ONLY_FUNCTIONS: [&str; 1] = ["includes"];
@@ -72,7 +72,7 @@ pub(super) struct Overload {
 
 /// Returns all overloads of the named function.
 pub(super) fn named(name: &str) -> &'static [Overload] {
-    static ALL: LazyLock<HashMap<&str, Vec<Overload>>> = LazyLock::new(|| {
+    static ALL: Lazy<HashMap<&str, Vec<Overload>>> = Lazy::new(|| {
         let mut all: HashMap<_, Vec<_>> = HashMap::new();
         let tables = [
             standard::ALL,

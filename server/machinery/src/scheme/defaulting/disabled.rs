@@ -1,10 +1,10 @@
 //! Drops the fields of disabled features, which `data/disabled_fields.yaml` lists.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
 use serde::Deserialize;
 
+use crate::budget::Lazy;
 use crate::json::Value;
 use crate::scheme::api_resource::ApiResource;
 
@@ -31,7 +31,7 @@ fn parse(path: &str) -> Vec<Step> {
     path.replace("[]", ".*").split('.').map(step).collect()
 }
 
-static PATHS: LazyLock<HashMap<String, Vec<Vec<Step>>>> = LazyLock::new(|| {
+static PATHS: Lazy<HashMap<String, Vec<Vec<Step>>>> = Lazy::new(|| {
     let text = include_str!("../../../data/disabled_fields.yaml");
     let File {
         pod_specs,

@@ -1,11 +1,11 @@
 //! The tables of defaults and of `omitempty` rules, parsed once and indexed by model.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::LazyLock;
 
 use serde::Deserialize;
 
 use super::rules::{self, Rule};
+use crate::budget::Lazy;
 use crate::json::{Map, Text, Value};
 use crate::scheme::schema::{Format, Model, Models, Schema, Shape};
 
@@ -206,7 +206,7 @@ impl Table {
     ///
     /// Panics if an embedded table is malformed.
     pub(super) fn builtin() -> &'static Self {
-        static BUILTIN: LazyLock<Table> = LazyLock::new(|| {
+        static BUILTIN: Lazy<Table> = Lazy::new(|| {
             let defaults =
                 serde_saphyr::from_str(DEFAULTS).expect("the embedded defaults.yaml is valid");
             let omitempty_rules = serde_saphyr::from_str(OMITEMPTY_RULES)

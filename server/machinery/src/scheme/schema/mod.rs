@@ -9,10 +9,10 @@ pub(crate) mod structural;
 
 use std::collections::HashMap;
 use std::io::Read as _;
-use std::sync::LazyLock;
 
 pub use self::constraints::{Bound, Constraints, Contains, Range, ValueFormat};
 pub use self::lazy::{LazySchema, extract_schemas};
+use crate::budget::Lazy;
 use crate::json::Value;
 use crate::json::name_map::NameMap;
 
@@ -133,7 +133,7 @@ pub struct Models {
 impl Models {
     /// Returns the models of the built-in resources.
     pub fn builtin() -> &'static Self {
-        static BUILTIN: LazyLock<Models> = LazyLock::new(|| Models::from_documents(&documents()));
+        static BUILTIN: Lazy<Models> = Lazy::new(|| Models::from_documents(&documents()));
         &BUILTIN
     }
 

@@ -1,9 +1,10 @@
 //! Builds a structural schema from the `openAPIV3Schema` of a CRD version.
 
 use std::collections::HashMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::{Fields, ListType, Model, Models, Schema, Shape};
+use crate::budget::Lazy;
 use crate::json::{Map, Text, Value};
 use crate::regexp::Pattern;
 use crate::scheme::schema::constraints::{
@@ -12,8 +13,8 @@ use crate::scheme::schema::constraints::{
 use crate::strfmt;
 
 /// The model of `ObjectMeta`.
-pub(crate) static METADATA: LazyLock<Option<Model>> =
-    LazyLock::new(|| Models::builtin().by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
+pub(crate) static METADATA: Lazy<Option<Model>> =
+    Lazy::new(|| Models::builtin().by_name("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
 
 /// The keywords that do not require [`Constraints`].
 const PLAIN_KEYWORDS: [&str; 9] = [

@@ -4,8 +4,8 @@
 //! JSON name, cardinality, type, and the Go type name if it differs. An `items` line declares a message that is a list
 //! in JSON.
 
+use crate::budget::Lazy;
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
 const TABLE: &str = include_str!("../../../../data/protobuf.txt");
 
@@ -86,7 +86,7 @@ pub(crate) enum Type {
 impl Table {
     /// The table that ships with the binary.
     pub(crate) fn builtin() -> &'static Self {
-        static BUILTIN: LazyLock<Table> = LazyLock::new(|| Table::parse(TABLE));
+        static BUILTIN: Lazy<Table> = Lazy::new(|| Table::parse(TABLE));
         &BUILTIN
     }
 

@@ -13,7 +13,6 @@ mod tests;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::LazyLock;
 
 pub(crate) use fields::bytes;
 use fields::{Buffers, PendingMessage, bytes_length};
@@ -22,6 +21,7 @@ use plan::{Plan, varint_length};
 use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, Visitor};
 
+use crate::budget::Lazy;
 use crate::scheme::schema::Models;
 use crate::serializer::decode::protobuf::MAGIC;
 use crate::serializer::decode::protobuf::table::Table;
@@ -41,7 +41,7 @@ impl MessageType {
     /// Looks up a kind. Returns `None` if it has no message type: custom resources and tables are only served as JSON.
     #[must_use]
     pub fn for_kind(api_version: &str, kind: &str) -> Option<&'static Self> {
-        static KNOWN: LazyLock<HashMap<String, MessageType>> = LazyLock::new(|| {
+        static KNOWN: Lazy<HashMap<String, MessageType>> = Lazy::new(|| {
             let listed = Models::builtin().kinds();
             let known = listed.map(|[group, version, kind, name]| match group {
                 "" => (version.to_owned(), kind, name.to_owned()),

@@ -3,8 +3,7 @@
 //! Go's generated code also encodes unset fields, unless they are pointers, lists or maps. Those bytes are constant, so
 //! they are computed once.
 
-use std::sync::LazyLock;
-
+use crate::budget::Lazy;
 use crate::serializer::decode::protobuf::table::{Cardinality, JsonForm, Table, Type};
 
 /// The encoding plan of a message.
@@ -90,7 +89,7 @@ impl WireField {
 impl Plan {
     /// Returns the plan of the message at this table index.
     pub(super) fn get(index: usize) -> &'static Self {
-        static PLANS: LazyLock<Vec<Plan>> = LazyLock::new(|| {
+        static PLANS: Lazy<Vec<Plan>> = Lazy::new(|| {
             let table = Table::builtin();
             (0..table.len())
                 .map(|index| Plan::new(table, index))
