@@ -14,6 +14,9 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+/// The stack of a thread that serves requests. An overflow aborts the process, so each depth limit must hold on half of it.
+pub const STACK_BYTES: usize = 8 << 20;
+
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Mailbox>>> = const { RefCell::new(None) };
 }
@@ -41,12 +44,14 @@ impl Shards {
         for number in 0..count.max(1) {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_all()
+                .thread_stack_size(STACK_BYTES)
                 .build()?;
             let (stop, stopped) = oneshot::channel::<()>();
             shards.handles.push(runtime.handle().clone());
             shards.stops.push(stop);
             let thread = thread::Builder::new()
                 .name(format!("{name}-{number}"))
+                .stack_size(STACK_BYTES)
                 .spawn(move || {
                     let mailbox = Arc::new(Mailbox::default());
                     CURRENT.with(|current| *current.borrow_mut() = Some(mailbox.clone()));

@@ -37,7 +37,7 @@ fn run(input: &[u8]) -> usize {
         }
     };
     // Half of the stack of a request is left for the callers.
-    let thread = std::thread::Builder::new().stack_size((2 << 20) / 2);
+    let thread = std::thread::Builder::new().stack_size(holdfast_net::shard::STACK_BYTES / 2);
     std::thread::scope(|scope| {
         thread
             .spawn_scoped(scope, evaluate)

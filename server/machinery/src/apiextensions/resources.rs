@@ -8,6 +8,7 @@ use crate::json::Value;
 use crate::meta::version::VersionPriority;
 use crate::scheme::api_resource::{ApiResource, GroupVersion, NameRule, Subresource};
 use crate::scheme::crd_info::Memo;
+use crate::serializer::decode::MAX_DEPTH;
 use crate::validation::Field;
 
 /// The verbs of a custom resource, in upstream's discovery order.
@@ -140,7 +141,8 @@ impl<'a> ResourceBuilder<'a> {
             compiled_rules: Memo::default(),
             printer_columns: version.at("additionalPrinterColumns").value.clone(),
             compiled_columns: Memo::default(),
-            scale: scale(&version.at("subresources.scale")),
+            scale: scale(&version.at("subresources.scale"))
+                .filter(|scale| scale.spec_replicas.len() <= MAX_DEPTH),
             conversion: self.conversion.clone(),
             is_terminating: self.is_terminating,
             versions,

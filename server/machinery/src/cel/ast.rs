@@ -31,7 +31,7 @@ pub(super) struct Expr {
     pub(super) children: Vec<Expr>,
     /// The type, set by the checker.
     pub(super) ty: Type,
-    /// The depth and the node count of this subtree.
+    /// The depth and the node count of this subtree. A long name or literal counts as several nodes.
     pub(super) depth: usize,
     pub(super) nodes: usize,
 }
@@ -74,10 +74,28 @@ pub(super) enum Selection {
     Test,
 }
 
+impl Node {
+    fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Literal(Literal::Str(text))
+            | Self::Name(text)
+            | Self::Select(text, _)
+            | Self::Call { name: text, .. }
+            | Self::Struct(text, _)
+            | Self::Bind(text) => text.len(),
+            Self::Literal(Literal::Bytes(bytes)) => bytes.len(),
+            Self::Comprehension(names) => names.iter().map(String::len).sum(),
+            _ => 0,
+        }
+    }
+}
+
 impl Expr {
     pub(super) fn new(offset: usize, node: Node, children: Vec<Self>) -> Self {
         let depth = 1 + children.iter().map(|child| child.depth).max().unwrap_or(0);
-        let nodes = 1 + children.iter().map(|child| child.nodes).sum::<usize>();
+        let nodes = 1
+            + node.heap_bytes() / size_of::<Self>()
+            + children.iter().map(|child| child.nodes).sum::<usize>();
         Self {
             offset,
             node,

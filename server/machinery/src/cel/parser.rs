@@ -3,6 +3,7 @@
 use super::ast::{Expr, Issue, Literal, Node, Selection};
 use super::lexer::{Token, tokenize};
 use super::macros;
+use crate::budget;
 
 /// The maximum number of characters in an expression, and of nodes that macro expansion may add.
 const MAX_EXPRESSION_SIZE: usize = 100_000;
@@ -60,6 +61,7 @@ pub(super) fn parse(source: &str) -> ParseResult {
         tokens: tokenize(source)?,
         next: 0,
         depth: 0,
+        open_operators: 0,
         expanded: 0,
     };
     let expr = parser.expression()?;
@@ -73,6 +75,8 @@ struct Parser<'t> {
     tokens: Vec<(usize, Token<'t>)>,
     next: usize,
     depth: usize,
+    /// The binary operators whose right operand is being parsed. Each is a level of the tree.
+    open_operators: usize,
     /// The number of nodes added by macro expansion.
     expanded: usize,
 }
@@ -154,7 +158,12 @@ impl<'t> Parser<'t> {
             let (mut terms, mut offset) = (vec![(0, left)], self.offset());
             // Long chains of `&&` and `||` are common, so they are balanced to keep the tree shallow.
             while (level < 2 || terms.len() < 2) && self.eat(sign) {
+                self.open_operators += 1;
+                if self.open_operators > MAX_DEPTH {
+                    return Err(too_deep(offset));
+                }
                 terms.push((offset, self.binary(level + 1)?));
+                self.open_operators -= 1;
                 offset = self.offset();
             }
             left = check_depth(balanced(&name, terms))?;
@@ -236,7 +245,9 @@ impl<'t> Parser<'t> {
         }
         let nodes = children.iter().map(|child| child.nodes).sum();
         let expr = macros::expand(offset, name, has_target, children)?;
-        self.expanded += expr.nodes.saturating_sub(nodes);
+        let added = expr.nodes.saturating_sub(nodes);
+        budget::charge_bytes(added * size_of::<Expr>());
+        self.expanded += added;
         if self.expanded > MAX_EXPRESSION_SIZE.min(self.tokens.len() * 64) {
             return Err(Issue(
                 offset,

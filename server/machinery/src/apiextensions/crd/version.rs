@@ -6,6 +6,7 @@ use std::collections::HashSet;
 use super::field_path;
 use super::ratcheting::ValidationOptions;
 use crate::json::{Value, json};
+use crate::serializer::decode::MAX_DEPTH;
 use crate::validation::{ErrorList, Field};
 
 /// The maximum number of selectable fields per version.
@@ -89,6 +90,8 @@ fn check_path(path: &Field<'_>, starts: &[&str], detail: &str, errs: &mut ErrorL
         errs.invalid(path, "must be a simple json path starting with .");
     } else if !starts.iter().any(|start| str_value.starts_with(start)) {
         errs.invalid(path, detail);
+    } else if str_value.matches('.').count() > MAX_DEPTH {
+        errs.forbidden(path, format!("must have at most {MAX_DEPTH} segments"));
     }
 }
 
