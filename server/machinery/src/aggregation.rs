@@ -83,9 +83,11 @@ impl RemoteApi {
             json!({ "group": or("group", self.group()), "version": or("version", self.version()), "kind": resource["kind"].text() })
         };
         let all = self.resources.items();
+        let mut seen = BTreeSet::new();
         let parents = all
             .iter()
-            .filter(|resource| !resource["name"].text().contains('/'));
+            .filter(|resource| !resource["name"].text().contains('/'))
+            .filter(|resource| seen.insert(resource["name"].text()));
         let resources = parents.map(|resource| {
             let prefix = format!("{}/", resource["name"].text());
             let subresources = all.iter().filter_map(|other| {

@@ -170,8 +170,8 @@ fn no_create_is_lost_or_duplicated_when_the_leader_is_killed() {
         );
         if response.status != 201 {
             assert!(
-                response.header("retry-after").is_some(),
-                "{}",
+                response.header("retry-after").is_some() == (response.status == 503),
+                "only a write that did not happen may be repeated: {}",
                 response.text()
             );
         }

@@ -37,7 +37,12 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         )?;
         let mut is_claimed = false;
         for pod in pods {
-            is_claimed |= uses(&pod?, &metadata.name);
+            is_claimed = uses(&pod?, &metadata.name);
+            if is_claimed {
+                break;
+            }
+            // This thread also serves clients.
+            tokio::task::yield_now().await;
         }
         (
             meta::builtin("", "v1", "persistentvolumeclaims"),

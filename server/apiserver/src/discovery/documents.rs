@@ -29,7 +29,7 @@ const MAX_CUSTOM_RESOURCES_IN_V2: usize = 500;
 /// Clients may cache a document indefinitely if its URL contains its hash.
 const FAR_FUTURE: &str = "Fri, 31 Dec 2100 00:00:00 GMT";
 
-/// The documents of a resource set. Each is built on first use.
+/// The documents of a resource set. Each is built on first use, and shared by all responses, however slowly they are read.
 pub(crate) struct Documents {
     scheme: Arc<Scheme>,
     remote: Arc<[Arc<RemoteApi>]>,
@@ -37,8 +37,8 @@ pub(crate) struct Documents {
     builtin: Arc<OnceLock<HashMap<String, Document>>>,
     core: OnceLock<Document>,
     groups: OnceLock<Document>,
-    /// The protobuf form.
-    openapi_2: OnceLock<Document>,
+    /// The protobuf form and the JSON form.
+    openapi_2: [OnceLock<Document>; 2],
     openapi_3: OnceLock<OpenApi>,
 }
 
@@ -48,10 +48,10 @@ struct Document {
     hash: String,
 }
 
-/// The OpenAPI v3 index, and the hash in the URL of each document.
+/// The OpenAPI v3 index, and each document with the hash in its URL.
 struct OpenApi {
     index: Bytes,
-    hashes: HashMap<String, String>,
+    documents: HashMap<String, (String, OnceLock<Option<Document>>)>,
 }
 
 impl Document {
@@ -163,7 +163,7 @@ impl Documents {
             builtin,
             core: OnceLock::new(),
             groups: OnceLock::new(),
-            openapi_2: OnceLock::new(),
+            openapi_2: Default::default(),
             openapi_3: OnceLock::new(),
         }
     }
@@ -280,18 +280,17 @@ impl Documents {
         found.map(|resources| json_document(&resources))
     }
 
-    /// `/openapi/v2`. The protobuf form is cached, because clients revalidate it.
+    /// `/openapi/v2`.
     fn openapi_2(&self, headers: &HeaderMap) -> Option<Response<Body>> {
         if negotiation::prefers_protobuf_openapi(headers) {
-            let document = self
-                .openapi_2
+            let document = self.openapi_2[0]
                 .get_or_init(|| Document::from_bytes(openapi::v2_protobuf(&self.v2_json()).into()));
             return Some(document.respond(headers, PROTOBUF_OPENAPI));
         }
         if !negotiation::accepts_json(headers) {
             return None;
         }
-        let document = Document::from_value(&self.v2_json());
+        let document = self.openapi_2[1].get_or_init(|| Document::from_value(&self.v2_json()));
         Some(document.respond(headers, "application/json"))
     }
 
@@ -357,7 +356,10 @@ impl Documents {
             entries.sort();
             OpenApi {
                 index: Bytes::from(codec::to_json(&openapi::index(&entries))),
-                hashes,
+                documents: hashes
+                    .into_iter()
+                    .map(|(name, hash)| (name, (hash, OnceLock::new())))
+                    .collect(),
             }
         })
     }
@@ -375,7 +377,7 @@ impl Documents {
         hash: &str,
         headers: &HeaderMap,
     ) -> Option<Response<Body>> {
-        let current_hash = self.openapi().hashes.get(name)?;
+        let (current_hash, custom) = self.openapi().documents.get(name)?;
         if !hash.is_empty() && hash != current_hash {
             let mut response = Response::new(Body::Empty);
             *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
@@ -386,8 +388,10 @@ impl Documents {
         }
         let builtin = self.builtin().get(name);
         let document = match builtin.filter(|document| document.hash == *current_hash) {
-            Some(document) => document.clone(),
-            None => Document::from_openapi(&self.scheme, name, current_hash)?,
+            Some(document) => document,
+            None => custom
+                .get_or_init(|| Document::from_openapi(&self.scheme, name, current_hash))
+                .as_ref()?,
         };
         let mut response = document.respond(headers, "application/json");
         let out = response.headers_mut();

@@ -41,6 +41,9 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Requests with a body of at least this size run on dedicated threads, so that they do not block other connections.
 const LARGE_BODY_BYTES: usize = 64 * 1024;
 
+/// So do updates of an object of this size, which is validated again however small the patch is.
+const LARGE_OBJECT_BYTES: usize = 256 * 1024;
+
 /// How long a large request may wait for a thread.
 const LARGE_REQUEST_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -194,6 +197,13 @@ impl Handler {
         aggregator.backend(group, version)
     }
 
+    /// Returns whether a request must run on a dedicated thread.
+    fn is_large(&self, request: &Request) -> bool {
+        request.body.len() >= LARGE_BODY_BYTES
+            || matches!(request.verb, "patch" | "update")
+                && self.storage.stored_size(&request.key()) >= LARGE_OBJECT_BYTES
+    }
+
     /// Waits for a flow control seat for a resource request.
     async fn seat<'a>(
         &self,
@@ -208,7 +218,7 @@ impl Handler {
             "watch" if is_resumed => RequestClass::Get,
             "list" | "watch" if context.info.attributes().name.is_empty() => RequestClass::List,
             "list" | "watch" => RequestClass::Get,
-            _ if request.body.len() >= LARGE_BODY_BYTES => RequestClass::LargeWrite,
+            _ if self.is_large(request) => RequestClass::LargeWrite,
             _ => RequestClass::Write,
         };
         flow_control
@@ -267,6 +277,11 @@ impl Handler {
             Ok(response) => response,
             Err(error) => {
                 context.error_warnings = notes.warnings;
+                // An error may quote a large object, in its message and again in its causes.
+                context.response_permit = seat
+                    .response_budget()
+                    .reserve(2 * error.message.len())
+                    .await;
                 return Err(error);
             }
         };
@@ -276,19 +291,11 @@ impl Handler {
             .warnings
             .extend(request.resource.deprecated.clone());
         // The request keeps its seat while it waits, so a user who never reads responses is soon rejected.
-        let permit = seat
+        context.response_permit = seat
             .response_budget()
             .reserve(response.budget_charge())
             .await;
-        let response = response.into_response(&request.output);
-        Ok(match permit {
-            Some(permit) => response.map(|body| {
-                Body::Abortable(Box::pin(
-                    body.map_frame(move |frame| frame.map_data(|bytes| permit.hold(bytes))),
-                ))
-            }),
-            None => response,
-        })
+        Ok(response.into_response(&request.output))
     }
 
     /// Executes a request. If it is rejected and its CRD has changed in the meantime, retries it with the new CRD.
@@ -297,10 +304,10 @@ impl Handler {
         request: &mut Request,
     ) -> Result<RestResponse, Status> {
         for _ in 0..MAX_CRD_ATTEMPTS {
-            let result = if request.body.len() < LARGE_BODY_BYTES {
-                self.registry.handle(request).await
-            } else {
+            let result = if self.is_large(request) {
                 self.handle_on_dedicated_thread(request.clone()).await
+            } else {
+                self.registry.handle(request).await
             };
             // A read has caught up with the leader, but the resource set may not have.
             let result = match result {

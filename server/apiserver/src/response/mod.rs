@@ -205,19 +205,16 @@ impl RestResponse {
                 Some(bytes) => buffered_response(self.code, &protobuf::MEDIA, bytes, output),
                 None => buffered_response(self.code, &JSON, json, output),
             },
-            Content::Protobuf(chunks) if output.accepts_gzip || chunks.len() < 3 => {
+            Content::Protobuf(chunks) if chunks.len() < 3 => {
                 buffered_response(self.code, &protobuf::MEDIA, chunks.concat(), output)
             }
-            Content::Protobuf(chunks) => {
-                chunked_response(self.code, &protobuf::MEDIA, chunks.into_iter().map(Ok))
-            }
-            Content::ListChunks(items) if output.accepts_gzip => {
-                match items.collect::<Result<Vec<Vec<u8>>, Status>>() {
-                    Ok(chunks) => buffered_response(self.code, &JSON, chunks.concat(), output),
-                    Err(error) => status(&error, false),
-                }
-            }
-            Content::ListChunks(items) => chunked_response(self.code, &JSON, items),
+            Content::Protobuf(chunks) => long_response(
+                self.code,
+                &protobuf::MEDIA,
+                chunks.into_iter().map(Ok),
+                output,
+            ),
+            Content::ListChunks(items) => long_response(self.code, &JSON, items, output),
         };
         add_warnings(&mut response, &self.warnings);
         response
@@ -251,7 +248,38 @@ fn buffered_response(
     if !output.accepts_gzip || bytes.len() < MIN_COMPRESSED_BYTES {
         return bytes_response(code, media_type.clone(), bytes.into());
     }
-    let mut response = bytes_response(code, media_type.clone(), compress(&bytes).into());
+    let starts = (0..bytes.len()).step_by(CHUNK_SIZE);
+    let chunks =
+        starts.map(move |start| Ok(bytes[start..bytes.len().min(start + CHUNK_SIZE)].to_vec()));
+    long_response(code, media_type, chunks, output)
+}
+
+/// Sends a long body. If the client accepts gzip, each chunk is compressed when the client is ready for it.
+fn long_response(
+    code: StatusCode,
+    media_type: &HeaderValue,
+    mut chunks: impl Iterator<Item = Result<Vec<u8>, Status>> + Send + 'static,
+    output: &MediaTypeOptions,
+) -> Response<Body> {
+    if !output.accepts_gzip {
+        return chunked_response(code, media_type, chunks);
+    }
+    let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
+    let compressed = std::iter::from_fn(move || {
+        let Some(chunk) = chunks.next() else {
+            return Some(Ok(encoder
+                .take()?
+                .finish()
+                .expect("writing to a Vec cannot fail")));
+        };
+        let encoder = encoder.as_mut()?;
+        Some(chunk.map(|chunk| {
+            let written = encoder.write_all(&chunk).and_then(|()| encoder.flush());
+            written.expect("writing to a Vec cannot fail");
+            std::mem::take(encoder.get_mut())
+        }))
+    });
+    let mut response = chunked_response(code, media_type, compressed);
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
@@ -263,7 +291,12 @@ fn chunked_response(
     media_type: &HeaderValue,
     chunks: impl Iterator<Item = Result<Vec<u8>, Status>> + Send + 'static,
 ) -> Response<Body> {
-    let frames = stream::iter(chunks).map(|chunk| match chunk {
+    let frames = stream::iter(chunks).then(async |chunk| {
+        // Compressed chunks may be too small to make the connection wait.
+        tokio::task::yield_now().await;
+        chunk
+    });
+    let frames = frames.map(|chunk| match chunk {
         Ok(chunk) => Ok(Frame::data(Bytes::from(chunk))),
         // A part of the body has been sent, so abort the stream instead of reporting the error.
         Err(_) => Err(BodyAborted),
@@ -432,11 +465,4 @@ fn set_headers(response: &mut Response<Body>, media_type: HeaderValue) {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, media_type);
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"));
-}
-
-/// Compresses with gzip, favoring speed over ratio.
-pub(crate) fn compress(bytes: &[u8]) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::with_capacity(bytes.len() / 4), Compression::fast());
-    let written = encoder.write_all(bytes).and_then(|()| encoder.finish());
-    written.expect("writing to a Vec cannot fail")
 }

@@ -132,13 +132,14 @@ impl PasswordHasher {
         let job = Box::new(move || {
             // The client may have disconnected in the meantime.
             if !reply.is_closed() {
-                let _ = reply.send(work());
+                let _ = reply.send(panics::catch("password hashing", work));
             }
             // The thread is busy up to this point, even if the request was canceled.
             drop(permit);
         });
         self.jobs.send(job).map_err(|_| NodeError::Stopped)?;
-        receiver.await.map_err(|_| NodeError::Stopped)
+        let result = receiver.await.map_err(|_| NodeError::Stopped)?;
+        Ok(result.unwrap_or_else(|panicked| panicked.resume()))
     }
 }
 

@@ -30,21 +30,8 @@ struct Budget(usize);
 impl Budget {
     /// Returns a copy of a default, or `None` if the budget is exhausted.
     fn take(&mut self, default: &Value) -> Option<Value> {
-        self.0 = self.0.saturating_sub(estimated_size(default));
+        self.0 = self.0.saturating_sub(default.estimated_size());
         (self.0 > 0).then(|| default.clone())
-    }
-}
-
-/// Estimates the JSON size of a value, counting at least 16 bytes per value.
-fn estimated_size(value: &Value) -> usize {
-    16 + match value {
-        Value::String(text) => text.len(),
-        Value::Array(items) => items.iter().map(estimated_size).sum(),
-        Value::Object(fields) => fields
-            .iter()
-            .map(|(name, field)| name.len() + estimated_size(field))
-            .sum(),
-        _ => 0,
     }
 }
 

@@ -266,12 +266,14 @@ impl RbacIndex {
             .groups
             .iter()
             .filter_map(|group| self.groups.get(group));
-        let subjects: Vec<_> = self
+        let mut subjects: Vec<_> = self
             .users
             .get(&user.name)
             .into_iter()
             .chain(groups)
             .collect();
+        let mut is_new = skip_repeats();
+        subjects.retain(|scopes| is_new(std::ptr::from_ref(*scopes)));
         let scopes =
             iter::once("").chain(Some(namespace).filter(|namespace| !namespace.is_empty()));
         let mut found = Vec::with_capacity(4);
@@ -287,8 +289,12 @@ impl RbacIndex {
         user: &'a UserInfo,
         attrs: &Attributes<'a>,
     ) -> Option<(&'a Binding, &'a Role)> {
+        let mut is_new = skip_repeats();
         self.bindings(user, attrs.namespace).find_map(|binding| {
-            let role = self.roles.get(&binding.role_key)?;
+            let role = self
+                .roles
+                .get(&binding.role_key)
+                .filter(|role| is_new(Arc::as_ptr(role)))?;
             role.rules
                 .iter()
                 .any(|rule| rule.allows(attrs))
@@ -325,6 +331,17 @@ impl RbacIndex {
             0 | 1 => lines.concat(),
             _ => format!("[{}]", lines.join(", ")),
         }
+    }
+}
+
+/// Returns a filter against repeated items, which would multiply the cost of a decision. It passes the first few
+/// unchecked, so that the usual request does not allocate.
+fn skip_repeats<T>() -> impl FnMut(*const T) -> bool {
+    const UNCHECKED: usize = 16;
+    let (mut count, mut seen) = (0, std::collections::BTreeSet::new());
+    move |item| {
+        count += 1;
+        count <= UNCHECKED || seen.insert(item)
     }
 }
 

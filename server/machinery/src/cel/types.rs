@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::decl_type::DeclType;
+use crate::budget;
 
 /// The type of an expression.
 #[derive(Clone, PartialEq)]
@@ -156,6 +157,8 @@ impl Substitutions {
     }
 
     fn step(&mut self) -> bool {
+        // Most steps build a type.
+        budget::charge_bytes(size_of::<Type>());
         self.steps += 1;
         self.limit_exceeded |= self.steps > Self::MAX_STEPS;
         !self.limit_exceeded

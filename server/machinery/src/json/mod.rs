@@ -217,6 +217,19 @@ impl Value {
         tree.expect("all map keys are strings")
     }
 
+    /// Estimates the size as JSON, counting at least 16 bytes for each value.
+    pub(crate) fn estimated_size(&self) -> usize {
+        16 + match self {
+            Self::String(text) => text.len(),
+            Self::Array(items) => items.iter().map(Self::estimated_size).sum(),
+            Self::Object(fields) => fields
+                .iter()
+                .map(|(name, field)| name.len() + field.estimated_size())
+                .sum(),
+            _ => 0,
+        }
+    }
+
     /// Takes the value, leaving null in its place.
     pub fn take(&mut self) -> Self {
         std::mem::take(self)

@@ -162,6 +162,11 @@ pub struct FieldError {
 }
 
 impl FieldError {
+    /// Estimates the size of the message.
+    pub(crate) fn size(&self) -> usize {
+        self.field.len() + self.detail.len() + self.value.as_ref().map_or(0, Value::estimated_size)
+    }
+
     /// Creates an error without a value.
     pub fn new(field: impl Into<String>, error_type: ErrorType, detail: impl Into<String>) -> Self {
         let (field, detail) = (field.into(), detail.into());

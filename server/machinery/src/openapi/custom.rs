@@ -282,7 +282,7 @@ fn downgrade_to_v2(schema: &mut Map) {
     }
     let may_be_null = |schema: &Value| schema["nullable"] == Value::Bool(true);
     let properties = schema.get("properties").and_then(Value::as_object);
-    let nullable: Vec<String> = properties
+    let nullable: std::collections::HashSet<String> = properties
         .into_iter()
         .flatten()
         .filter(|(_, property)| may_be_null(property))
@@ -290,7 +290,7 @@ fn downgrade_to_v2(schema: &mut Map) {
         .collect();
     let are_all_nullable = schema.get("additionalProperties").is_some_and(may_be_null);
     if let Some(Value::Array(required)) = schema.get_mut("required") {
-        required.retain(|name| !are_all_nullable && !nullable.iter().any(|one| name == one));
+        required.retain(|name| !are_all_nullable && !nullable.contains(name.text()));
         if required.is_empty() {
             schema.remove("required");
         }

@@ -50,13 +50,19 @@ fn custom_cells(path: &str) -> Result<Cells, String> {
         .map_err(|error| format!("unrecognized column definition {path:?}: {error}"))
 }
 
+/// Longer cells are cut, because every column may show the whole object.
+const MAX_CELL_BYTES: usize = 16 << 10;
+
 /// Converts a value to a cell of the given type. Returns `null` if the value has another type.
 pub(super) fn custom_cell(cell_type: &str, value: Option<&Value>, now: i64) -> Value {
     let Some(value) = value.filter(|value| !value.is_null()) else {
         return Value::Null;
     };
     match cell_type {
-        "string" => display(value).into(),
+        "string" => match display(value) {
+            text if text.len() <= MAX_CELL_BYTES => text.into(),
+            text => format!("{}...", &text[..text.floor_char_boundary(MAX_CELL_BYTES)]).into(),
+        },
         "integer" => truncate_to_integer(value),
         "number" if value.is_number() => value.clone(),
         "boolean" if value.is_boolean() => value.clone(),

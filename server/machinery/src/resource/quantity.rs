@@ -19,6 +19,9 @@ const MAX_NANOS: u128 = NANOS_PER_UNIT * 100_000_000_000_000_000_000_000_000_000
 /// The maximum quantity with a binary suffix, in units.
 const MAX_BINARY_UNITS: u128 = i64::MAX as u128;
 
+/// Only leading zeros make a canonical quantity longer than this. They are then dropped.
+const MAX_SOURCE_BYTES: usize = 64;
+
 /// Binary suffixes by powers of 1024.
 const BINARY: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
@@ -423,7 +426,7 @@ impl FromStr for Quantity {
         Ok(Self {
             nanos: if parts.is_negative { -nanos } else { nanos },
             notation,
-            source: keeps_source.then(|| source.into()),
+            source: (keeps_source && source.len() <= MAX_SOURCE_BYTES).then(|| source.into()),
         })
     }
 }

@@ -139,6 +139,7 @@ impl fmt::Display for LabelSelector {
 
 impl Requirement {
     fn new(key: &str, operator: Operator, values: BTreeSet<&str>) -> Result<Self, String> {
+        const MAX_ERRORS: usize = 10;
         let mut errors = Vec::new();
         let messages = key_errors(key);
         if !messages.is_empty() {
@@ -173,7 +174,8 @@ impl Requirement {
         }
         for (index, value) in values.iter().enumerate() {
             let messages = value_errors(value);
-            if !messages.is_empty() {
+            // Each error repeats the key.
+            if !messages.is_empty() && errors.len() < MAX_ERRORS {
                 let field = format!("values[{index}][{key}]");
                 errors.push(
                     FieldError::new(field, ErrorType::Invalid, messages.join("; "))

@@ -4,12 +4,19 @@ use std::collections::HashSet;
 
 use super::field::{Field, semantic_eq};
 use super::names;
+use crate::budget;
 use crate::json::{Value, json};
 use crate::meta::status::{ErrorType, FieldError};
 use crate::scheme::api_resource::NameRule;
 
 /// The maximum number of errors that are kept. An object of a few megabytes can produce far more than is useful.
 const MAX_ERRORS: usize = 1000;
+
+/// Errors beyond this total size are dropped. Each may quote a long key or value.
+const MAX_ERROR_BYTES: usize = 1 << 20;
+
+/// Warnings beyond this total size are dropped. The response is truncated to less than this anyway.
+const MAX_WARNING_BYTES: usize = 16 << 10;
 
 /// Upstream's message for an immutable field.
 pub(super) const IMMUTABLE: &str = "field is immutable";
@@ -21,6 +28,8 @@ const NEGATIVE_MSG: &str = "must be greater than or equal to 0";
 #[derive(Debug, Default)]
 pub(crate) struct ErrorList {
     errors: Vec<FieldError>,
+    error_bytes: usize,
+    warning_bytes: usize,
     /// Warnings, which do not prevent the object from being stored.
     pub(crate) warnings: Vec<String>,
     /// Set if an update leaves the pod spec or template unchanged. It was validated when it was stored, and accounts
@@ -44,13 +53,19 @@ impl ErrorList {
 
     /// Returns whether further errors are dropped.
     pub(crate) fn is_full(&self) -> bool {
-        self.errors.len() >= MAX_ERRORS
+        self.errors.len() >= MAX_ERRORS || self.error_bytes >= MAX_ERROR_BYTES
+    }
+
+    /// Returns whether further warnings are kept.
+    pub(super) fn accepts_warnings(&self) -> bool {
+        self.warning_bytes <= MAX_WARNING_BYTES
     }
 
     /// Appends errors from another validator.
     pub(crate) fn add_all(&mut self, errors: impl IntoIterator<Item = FieldError>) {
-        let free = MAX_ERRORS.saturating_sub(self.errors.len());
-        self.errors.extend(errors.into_iter().take(free));
+        for error in errors.into_iter().take(MAX_ERRORS) {
+            self.add(|| error);
+        }
     }
 
     /// Removes the errors that are also in `other`.
@@ -62,6 +77,7 @@ impl ErrorList {
             .collect();
         self.errors
             .retain(|error| !other.contains(&(error.field.clone(), error.body())));
+        self.error_bytes = self.errors.iter().map(FieldError::size).sum();
     }
 
     /// Appends the errors of `other`, sorted by message.
@@ -73,14 +89,21 @@ impl ErrorList {
 
     /// Adds an error. It is only constructed if the list is not full.
     fn add(&mut self, error: impl FnOnce() -> FieldError) {
-        if self.errors.len() < MAX_ERRORS {
-            self.errors.push(error());
+        if !self.is_full() {
+            let error = error();
+            self.error_bytes += error.size();
+            self.errors.push(error);
         }
     }
 
     /// Adds a warning.
     pub(crate) fn warn(&mut self, message: impl Into<String>) {
-        self.warnings.push(message.into());
+        let message = message.into();
+        budget::charge_steps(message.len());
+        if self.accepts_warnings() {
+            self.warning_bytes += message.len();
+            self.warnings.push(message);
+        }
     }
 
     /// Adds a `Required` error.

@@ -66,11 +66,8 @@ fn check_annotations(annotations: &Field<'_>, spec: &Field<'_>, errs: &mut Error
         if spec.at("type").as_str() != "LoadBalancer" {
             errs.forbidden(&ranges, "may only be used when `type` is 'LoadBalancer'");
         }
-        for range in ranges
-            .as_str()
-            .split(',')
-            .filter(|_| !ranges.as_str().trim().is_empty())
-        {
+        let is_blank = ranges.as_str().trim().is_empty();
+        for range in ranges.as_str().split(',').filter(|_| !is_blank) {
             check_padded_cidr(range, &ranges.path, errs);
         }
     }

@@ -17,6 +17,9 @@ use crate::error::REDACTED;
 /// The maximum number of failures in the audit annotation.
 const MAX_AUDITED_FAILURES: usize = 50;
 
+/// A response has no room for more.
+const MAX_WARNINGS: usize = 64;
+
 pub(in crate::admission) async fn validate(
     chain: &mut Chain<'_>,
     configuration: &Configuration,
@@ -97,6 +100,7 @@ impl Results {
         for failure in verdict.failures {
             for action in actions {
                 match action.as_str() {
+                    "Warn" if self.warnings.len() >= MAX_WARNINGS => {}
                     "Warn" => self.warnings.push(format!(
                         "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{name}': {}",
                         failure.message

@@ -17,12 +17,14 @@ use holdfast_net::listener::{Peer, RequestBody};
 use holdfast_net::panics;
 use http::header::CONNECTION;
 use http::{HeaderValue, Response, StatusCode};
+use http_body_util::BodyExt as _;
 use tokio::time::Instant;
 
 use super::Handler;
 use super::handlers::LazyBody;
 use crate::audit::AuditContext;
 use crate::authentication::preconditions::AuthContext;
+use crate::flowcontrol::BudgetPermit;
 use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::path::Path;
@@ -59,6 +61,8 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) is_forwarded: bool,
     /// The warnings to send if the request fails.
     pub(crate) error_warnings: Vec<String>,
+    /// Charges a large response to its user until the client has read it.
+    pub(crate) response_permit: Option<BudgetPermit>,
 }
 
 impl Handler {
@@ -83,6 +87,7 @@ impl Handler {
             is_served_resource: false,
             is_forwarded: false,
             error_warnings: Vec::new(),
+            response_permit: None,
         };
         let response = match cross_site_check {
             Ok(()) => self.run_contained(&mut context).await,
@@ -120,7 +125,14 @@ impl Handler {
             .headers_mut()
             .insert(response::AUDIT_ID.clone(), id);
         self.record(&context, response.status());
-        response
+        let Some(permit) = context.response_permit else {
+            return response;
+        };
+        response.map(|body| {
+            Body::Abortable(Box::pin(
+                body.map_frame(move |frame| frame.map_data(|bytes| permit.hold(bytes))),
+            ))
+        })
     }
 
     /// Runs the filters and the handler until the deadline, and turns a panic into an error.
@@ -151,6 +163,7 @@ Err(Status::internal_error(&panicked.to_string()))
     ) -> Result<Response<Body>, Status> {
         for _ in 0..MAX_AUTH_ATTEMPTS {
             context.error_warnings.clear();
+            context.response_permit = None;
             let auth = self.authenticate_and_authorize(context).await?;
             let response = self.route(context, &auth).await;
             if context.is_forwarded {

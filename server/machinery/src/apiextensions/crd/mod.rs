@@ -67,6 +67,7 @@ pub(crate) fn validate(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut Erro
             errs.check_immutable(&spec.at(field), &previous.at(field));
         }
     }
+    check_list_lengths(&spec, errs);
     check_patterns(&spec.at("versions"), errs);
     validate_status(new, errs);
     check_stored_versions(&new.at("status.storedVersions"), &spec.at("versions"), errs);
@@ -76,6 +77,20 @@ pub(crate) fn validate(new: &Field<'_>, old: Option<&Field<'_>>, errs: &mut Erro
         let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in \
                       spec.versions[*].schema instead";
         errs.invalid(&spec.at("preserveUnknownFields"), detail);
+    }
+}
+
+/// Enforces limits that upstream does not have. Every member keeps the names once for each version, and a table has each
+/// column once for each object.
+fn check_list_lengths(spec: &Field<'_>, errs: &mut ErrorList) {
+    const MAX_ITEMS: usize = 128;
+    let lists = ["versions", "names.shortNames", "names.categories"].map(|path| spec.at(path));
+    let columns = spec
+        .at("versions")
+        .items()
+        .map(|version| version.at("additionalPrinterColumns"));
+    for list in columns.chain(lists).filter(|list| list.len() > MAX_ITEMS) {
+        errs.too_many_with_count(&list, list.len(), MAX_ITEMS);
     }
 }
 

@@ -109,7 +109,7 @@ impl Validator {
         is_quiet: bool,
     ) -> Attempt {
         let mut validator = Validator::child(self.errs.base);
-        validator.errs.is_quiet = is_quiet;
+        validator.errs.is_quiet = is_quiet || self.errs.is_full();
         let passed = validator.value(value, schema, None, at);
         Attempt {
             errs: validator.errs,

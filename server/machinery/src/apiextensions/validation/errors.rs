@@ -37,11 +37,9 @@ impl ErrorCollector {
     }
 
     /// Appends the errors of another collector.
-    pub(super) fn append(&mut self, mut other: Self) {
+    pub(super) fn append(&mut self, other: Self) {
         self.has_quiet_errors |= other.has_quiet_errors;
-        self.bytes += other.bytes;
-        self.errors.append(&mut other.errors);
-        self.errors.truncate(MAX_ERRORS);
+        other.errors.into_iter().for_each(|error| self.push(error));
     }
 
     /// Returns the errors, deduplicated.
@@ -64,10 +62,7 @@ impl ErrorCollector {
         if self.is_full() {
             return;
         }
-        self.bytes += error.field.len() + error.detail.len();
-        if let Some(Value::String(text)) = &error.value {
-            self.bytes += text.len();
-        }
+        self.bytes += error.size();
         self.errors.push(error);
     }
 

@@ -9,9 +9,6 @@ use crate::validation::{ErrorList, Field, name_errors, rules};
 /// not delay others.
 const MAX_COMPARED: usize = 500;
 
-/// Volume checks stop adding warnings beyond this total size. The response is truncated to less than this anyway.
-const MAX_WARNING_BYTES: usize = 16 << 10;
-
 const SECCOMP: &str = "non-functional in v1.27+; use the \"seccompProfile\" field instead";
 const SECCOMP_CONTAINER_PREFIX: &str = "container.seccomp.security.alpha.kubernetes.io/";
 const APPARMOR: &str = "deprecated since v1.30; use the \"appArmorProfile\" field instead";
@@ -241,12 +238,6 @@ fn paths<'a>(items: &Field<'a>, source: Source<'a>) -> Vec<Path<'a>> {
     items.items().map(path).collect()
 }
 
-/// Returns whether the warnings already exceed what a client receives. Each further one may contain long names.
-fn is_full(errs: &ErrorList) -> bool {
-    let lengths = errs.warnings.iter().map(String::len);
-    lengths.sum::<usize>() > MAX_WARNING_BYTES
-}
-
 /// Warns if two paths in a volume are equal or nested. `what` describes the volume source.
 fn check_overlaps(volume: &str, what: &str, all: Vec<Path<'_>>, errs: &mut ErrorList) {
     let mut seen: Vec<Path<'_>> = Vec::new();
@@ -257,7 +248,7 @@ fn check_overlaps(volume: &str, what: &str, all: Vec<Path<'_>>, errs: &mut Error
                 if !path.is_within(other) && !other.is_within(&path) {
                     continue;
                 }
-                if is_full(errs) {
+                if !errs.accepts_warnings() {
                     return;
                 }
                 errs.warn(format!(
@@ -287,7 +278,7 @@ pub(crate) fn check_paths(volumes: &Field<'_>, errs: &mut ErrorList) {
         for source in volume.at("projected.sources").items() {
             if !source.is_empty() {
                 all.extend(projected_paths(&source));
-            } else if !is_full(errs) {
+            } else if errs.accepts_warnings() {
                 errs.warn(format!(
                     "volume {name:?} (Projected) has no sources provided"
                 ));
