@@ -4,12 +4,14 @@
 
 mod admission;
 mod aggregation;
+mod amplification;
 mod auth;
 mod backend;
 mod bodies;
 mod cluster;
 mod conversion;
 mod custom_resources;
+mod deadlines;
 mod deletes;
 mod differential;
 mod discovery;
@@ -27,6 +29,7 @@ mod limits;
 mod manifests;
 mod negotiation;
 mod operators;
+mod panics;
 mod partitions;
 mod pki;
 mod protobuf_responses;
