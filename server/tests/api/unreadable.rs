@@ -143,7 +143,7 @@ fn a_corrupt_object_is_deleted_only_with_the_option_and_its_verb() {
     ] {
         let record =
             json!({ "key": BASE64_STANDARD.encode(key), "value": BASE64_STANDARD.encode(value) });
-        let mut etcd = Connection::open(&api.etcd_as_admin()).unwrap();
+        let mut etcd = Connection::open(&api.etcd).unwrap();
         etcd.call(&post("/v3/kv/put", &record)).unwrap().ok(200);
         api.send(&delete(&path)).ok(500);
         api.send(&unsafe_delete("").bearer(&token))
