@@ -100,8 +100,8 @@ impl io::Write for BuggyLog {
     }
 }
 
-#[tokio::test]
-async fn a_member_keeps_its_connections_and_watches_after_a_panic() {
+#[test]
+fn a_member_keeps_its_connections_and_watches_after_a_panic() {
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::DEBUG)
         .with_writer(|| BuggyLog)
@@ -121,7 +121,8 @@ async fn a_member_keeps_its_connections_and_watches_after_a_panic() {
         ("host-whitelist", "localhost"),
     ]);
     let running = holdfast_server::start(config.unwrap()).unwrap();
-    running.bootstrapped().await;
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(running.bootstrapped());
     let api = running.api_addr().unwrap().to_string();
     let watch = get(format!(
         "{CONFIG_MAPS}?watch=1&fieldSelector=metadata.name=after"
@@ -155,5 +156,5 @@ async fn a_member_keeps_its_connections_and_watches_after_a_panic() {
         .unwrap()
         .ok(201);
     assert_eq!(watch.next().unwrap().unwrap().name(), "after");
-    running.stop_within(std::time::Duration::ZERO).await;
+    runtime.block_on(running.stop_within(std::time::Duration::ZERO));
 }
