@@ -353,7 +353,7 @@ impl World {
                 armed.cut_steps.is_some_and(|since| steps - since >= more)
             }
             Fault::FailedSync { steps: limit, .. } => {
-                let has_stopped = node.is_some_and(|node| self.has_stopped(node));
+                let has_stopped = node.is_some_and(|node| node.failure().is_some());
                 self.coverage.failed_syncs += u64::from(has_stopped);
                 let must_stop = self.syncs.has_failed.load(Ordering::Relaxed);
                 has_stopped || (passed >= limit && !must_stop)
@@ -470,12 +470,6 @@ impl World {
         );
         let engine_compactor = clients::engine_compactor(Arc::clone(&self.engine));
         drop(self.simulation.spawn_in(group, engine_compactor));
-    }
-
-    fn has_stopped(&self, node: &Node) -> bool {
-        use futures_util::FutureExt;
-        let _entered = self.simulation.enter();
-        node.failed().now_or_never().is_some()
     }
 
     fn check_tasks(&self) -> Result<(), Violation> {

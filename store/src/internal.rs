@@ -22,6 +22,11 @@ pub mod bootstrap {
     pub use crate::bootstrap::{
         Config, MemberHandle, MemoryBudget, PreparedMember, RunningMember, StartError, bind, ids,
     };
+
+    /// Returns the member behind an embedded store.
+    pub fn handle_of(store: &crate::Store) -> Result<MemberHandle, crate::Error> {
+        store.handle()
+    }
 }
 
 /// Membership changes.
@@ -49,7 +54,7 @@ pub mod raft {
 /// Clocks and workers, which the simulation replaces.
 pub mod runtime {
     pub use crate::runtime::{
-        BackgroundWorker, Clock, SystemClock, ThreadExecutor, WorkerExecutor, rlimit,
+        BackgroundWorker, Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor, rlimit,
     };
 }
 

@@ -9,13 +9,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use holdfast_proto::command::LeaseExpiry;
 use holdfast_state::Leases;
 use holdfast_state::lease::LeaseChange;
 use holdfast_state::types::lease_ttl::LeaseTtl;
-use parking_lot::Mutex;
 
 /// The interval between checkpoints. Only leases with a longer TTL have them.
 pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
@@ -106,10 +106,17 @@ impl Lessor {
         }
     }
 
+    /// Requests change the deadlines too. If one of them panics meanwhile, so does the expiry task, which fails the node.
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state
+            .lock()
+            .expect("a panic interrupted a change of the lease deadlines")
+    }
+
     /// Starts or stops tracking deadlines. `leader_term` is the term in which this member is the leader. It must be set
     /// only once an entry of that term is applied, and with it everything that earlier leaders committed.
     pub(crate) fn set_leader_term(&self, leader_term: Option<u64>, leases: &Leases, now: Duration) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         if state.leading.as_ref().map(|leading| leading.term) == leader_term {
             return;
         }
@@ -152,16 +159,12 @@ impl Lessor {
 
     /// Returns the term in which this member tracks deadlines.
     pub(crate) fn term(&self) -> Option<u64> {
-        self.state
-            .lock()
-            .leading
-            .as_ref()
-            .map(|leading| leading.term)
+        self.lock().leading.as_ref().map(|leading| leading.term)
     }
 
     /// Updates the deadlines from applied lease changes.
     pub(crate) fn apply_changes(&self, changes: &[LeaseChange], now: Duration) {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let Some(leading) = &mut state.leading else {
             return;
         };
@@ -193,7 +196,7 @@ impl Lessor {
 
     /// Resets a lease's deadline to its full TTL.
     pub(crate) fn renew(&self, id: i64, now: Duration) -> Renewal {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let Some(leading) = &mut state.leading else {
             return Renewal::NotLeader;
         };
@@ -212,7 +215,7 @@ impl Lessor {
 
     /// Returns the given leases whose checkpoint must be cleared, except those for which that was proposed recently.
     pub(crate) fn checkpoints_to_clear(&self, ids: &[i64], now: Duration) -> Vec<i64> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let Some(leading) = &mut state.leading else {
             return Vec::new();
         };
@@ -233,14 +236,14 @@ impl Lessor {
 
     /// Returns a lease's remaining TTL, or `None` if it is not tracked.
     pub(crate) fn remaining(&self, id: i64, now: Duration) -> Option<Duration> {
-        let state = self.state.lock();
+        let state = self.lock();
         let tracked = state.leading.as_ref()?.tracked.get(&id)?;
         Some(tracked.deadline.saturating_sub(now))
     }
 
     /// Returns the lease IDs ordered by deadline, or `None` if this member is not the leader.
     pub(crate) fn by_deadline(&self) -> Option<Vec<i64>> {
-        let state = self.state.lock();
+        let state = self.lock();
         let tracked = state.leading.as_ref()?.tracked.iter();
         let mut all: Vec<_> = tracked
             .map(|(&id, tracked)| (tracked.deadline, id))
@@ -253,7 +256,7 @@ impl Lessor {
     /// Returns expiry commands for at most `limit` leases whose deadline has passed, and marks those leases as
     /// expiring.
     pub(crate) fn expired(&self, now: Duration, limit: usize) -> Option<Vec<LeaseExpiry>> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let leading = state.leading.as_mut()?;
         let mut expired = Vec::new();
         while expired.len() < limit
@@ -288,7 +291,7 @@ impl Lessor {
         now: Duration,
         limit: usize,
     ) -> Option<(u64, Vec<(i64, i64)>)> {
-        let mut state = self.state.lock();
+        let mut state = self.lock();
         let leading = state.leading.as_mut()?;
         let mut checkpoints = Vec::new();
         while checkpoints.len() < limit
@@ -475,7 +478,7 @@ mod tests {
             lessor.apply_changes(&[granted(id, 1_000)], at(0));
             lessor.apply_changes(&[LeaseChange::Revoked { id }], at(0));
         }
-        let state = lessor.state.lock();
+        let state = lessor.lock();
         let leading = state.leading.as_ref().unwrap();
         assert!(leading.expiry_heap.len() <= 1025 && leading.checkpoints.len() <= 1025);
     }

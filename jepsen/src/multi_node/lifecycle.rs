@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use holdfast_state::types::feature_level;
 use holdfast_store::internal::raft::BootstrapMode;
 use holdfast_store::internal::raft::node::Node;
@@ -57,11 +56,7 @@ impl World {
         let Some(node) = &incarnation.node else {
             return Ok(());
         };
-        let failed = {
-            let _entered = self.simulation.enter();
-            node.failed().now_or_never()
-        };
-        match failed {
+        match node.failure() {
             Some(_) if incarnation.has_bad_disk => {
                 self.coverage.failed_syncs += 1;
                 self.crash(host, CrashKind::PowerLoss)?;

@@ -15,6 +15,7 @@ use holdfast_state::{Reader, StateEngine, StateMachine, StoreError};
 use holdfast_store::internal::metrics::Metrics;
 use holdfast_store::internal::raft::node::Node;
 use holdfast_store::internal::raft::{BootstrapMode, NodeOptions, StartError};
+use holdfast_store::internal::runtime::Supervisor;
 use holdfast_store::internal::transport::handshake::Handshaker;
 use holdfast_store::internal::transport::{Inbound, Transport};
 use holdfast_store::internal::watch::Hub;
@@ -193,6 +194,7 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         metrics: METRICS.with(Arc::clone),
         write_gate: Arc::default(),
         exec,
+        supervisor: Supervisor::default(),
         clock,
     };
     raft::start::<Simulation>(options)

@@ -113,11 +113,18 @@ impl Store {
 
     /// Waits until the member stops, and returns the reason.
     ///
-    /// A member stops by itself if its disk fails, if its data is corrupt, or if it is removed from the cluster.
-    /// It keeps its port and its data directory until it is shut down or dropped.
+    /// A member stops by itself if its disk fails, if its data is corrupt, if one of its threads panics, or if it is
+    /// removed from the cluster. When this returns, Raft has stopped and the peer port is closed, so the other members
+    /// elect a leader without it. It keeps its data directory until it is shut down or dropped.
     pub async fn stopped(&self) -> Error {
         // This future owns no handle, so it does not keep the database open.
-        let Ok(reason) = self.handle().map(|handle| handle.node.stop_reason()) else {
+        let reason = self
+            .shared
+            .handle
+            .read()
+            .as_ref()
+            .map(|handle| handle.node.stop_reason());
+        let Some(reason) = reason else {
             return Error::stopped();
         };
         reason.await.map_or_else(Error::stopped, |reason| {
@@ -142,7 +149,7 @@ impl Store {
     }
 
     /// Returns the handle for one request.
-    pub(super) fn handle(&self) -> Result<MemberHandle, Error> {
+    pub(crate) fn handle(&self) -> Result<MemberHandle, Error> {
         let handle = self
             .shared
             .handle

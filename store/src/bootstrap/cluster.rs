@@ -17,6 +17,7 @@ use crate::metrics::Metrics;
 use crate::raft::BootstrapMode;
 use crate::raft::node::{Node, RequestContext};
 use crate::runtime::rlimit::OpenFiles;
+use crate::runtime::supervised;
 use crate::storage::data_dir::{DataDirError, Identity};
 use crate::storage::peer_progress;
 use crate::storage::peer_progress::PeerProgressStore;
@@ -273,7 +274,7 @@ pub(super) fn publish(
         (false, true) => vec![own.clone()],
         (false, false) => Vec::new(),
     };
-    runtime.spawn(async move {
+    runtime.spawn(supervised(async move {
         loop {
             let ctx = RequestContext::new(timeout);
             let published = publish::publish(&node, &ctx, initial_members.clone(), own.clone()).await;
@@ -291,7 +292,7 @@ pub(super) fn publish(
             }
             tokio::time::sleep(PUBLISH_RETRY_INTERVAL).await;
         }
-    });
+    }));
     // An error means that the runtime has shut down.
     let _ = tried.recv();
 }

@@ -34,7 +34,7 @@ use crate::metrics::Metrics;
 use crate::raft::node::Node;
 use crate::raft::{self, RaftThread};
 use crate::runtime::rlimit::OpenFiles;
-use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
+use crate::runtime::{Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::storage::compactor::Retention;
 use crate::storage::data_dir::Identity;
 use crate::storage::databases::Databases;
@@ -123,7 +123,8 @@ impl PreparedMember {
         metrics.set_member(member_id);
         metrics.quota_bytes.set(config.quota_backend_bytes);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-        let exec: Arc<dyn WorkerExecutor> = Arc::new(ThreadExecutor::default());
+        let supervisor = Supervisor::default();
+        let exec: Arc<dyn WorkerExecutor> = Arc::new(ThreadExecutor::new(supervisor.clone()));
         let write_gate = Arc::new(WriteGate {
             quota: Quota::new(config.quota_backend_bytes),
             reclaim: matches!(config.auto_compaction, Some(Retention::WithinQuota(_)))
@@ -144,6 +145,7 @@ impl PreparedMember {
             write_gate: write_gate.clone(),
             clock: clock.clone(),
             exec: exec.clone(),
+            supervisor: supervisor.clone(),
         };
         let (node, raft_thread, wal, closed) =
             start_node(&config, files, &storage, peers, services, cancelled)?;
@@ -163,28 +165,23 @@ impl PreparedMember {
             },
             peer_tls,
             raft_thread: Some(raft_thread),
-            disk_monitor: None,
             scrub: None,
             _lock: DirectoryLock(Some((closed, storage))),
         };
         // Declared after `member`, so that an early return releases the database before `member` waits for that.
         let (node, wal, metrics) = (node, wal, metrics);
-        member.disk_monitor = Some(disk_monitor::Monitor::start(
-            write_gate.space.clone(),
-            targets,
-        )?);
+        let monitor = disk_monitor::Monitor::new(write_gate.space.clone(), targets)?;
+        exec.start("disk-space", Box::new(monitor));
         let MemberHandle { config, own, .. } = &member.handle;
         gauges::register(&metrics, &node, wal.clone(), config);
         if config.scrub_rate > 0 {
-            let owner = node.clone();
-            let on_corruption = Box::new(move |reason| owner.stop_with_error(reason));
             let (scrub, handle) = Scrub::new(
                 node.engine().clone(),
                 wal,
                 metrics,
                 clock,
                 config.scrub_rate,
-                on_corruption,
+                supervisor,
             );
             exec.start("scrub", Box::new(scrub));
             member.scrub = Some(handle);
@@ -246,7 +243,6 @@ pub struct RunningMember {
     handle: MemberHandle,
     peer_tls: Option<Arc<Tls>>,
     raft_thread: Option<RaftThread>,
-    disk_monitor: Option<disk_monitor::Monitor>,
     scrub: Option<scrub::ScrubHandle>,
     /// The last field, so that it is dropped after `handle`.
     _lock: DirectoryLock,
@@ -269,14 +265,10 @@ impl RunningMember {
             return;
         };
         let node = &self.handle.node;
-        // Otherwise the shutdown would wait for writes that are blocked on a full disk.
-        if let Some(monitor) = self.disk_monitor.take() {
-            monitor.stop();
-        }
         if let Some(scrub) = self.scrub.take() {
             scrub.close();
         }
-        raft_thread.shutdown(node);
+        raft_thread.shutdown();
         // The metrics callbacks hold the node, and the node holds the metrics: break the cycle.
         node.metrics().clear_refreshers();
     }
@@ -346,6 +338,7 @@ struct Services {
     write_gate: Arc<WriteGate>,
     clock: Arc<dyn Clock>,
     exec: Arc<dyn WorkerExecutor>,
+    supervisor: Supervisor,
 }
 
 fn start_node(
@@ -361,6 +354,7 @@ fn start_node(
         write_gate,
         clock,
         exec,
+        supervisor,
     } = services;
     let (metrics, write_gate) = (&metrics, &write_gate);
     let Identity {
@@ -476,6 +470,7 @@ fn start_node(
         metrics: metrics.clone(),
         write_gate: write_gate.clone(),
         exec,
+        supervisor,
         clock,
     };
     let (node, raft_thread) = RaftThread::spawn(options, peers.listen, cancelled)?;

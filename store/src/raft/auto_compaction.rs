@@ -5,8 +5,10 @@ use std::time::Duration;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
 use holdfast_state::{Reader, RequestError};
+use openraft::AsyncRuntime as _;
 
 use super::node::{Node, RequestContext};
+use super::supervised_runtime::SupervisedRuntime;
 use crate::storage::compactor::{CompactionSchedule, HOUR, REVISIONS_INTERVAL, Retention};
 use crate::types::NodeError;
 
@@ -52,7 +54,8 @@ async fn compact_inherited(node: &Node, retention: Retention) {
             .wall_ms()
             .checked_sub(period.as_millis().try_into().ok()?)?;
         let reader = node.reader().clone();
-        let found = tokio::task::spawn_blocking(move || revision_at(&reader, time_ms, inherited));
+        let found =
+            SupervisedRuntime::spawn_blocking(move || revision_at(&reader, time_ms, inherited));
         found.await.ok()?
     };
     while node.now() - started_at < period {

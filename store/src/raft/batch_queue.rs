@@ -3,9 +3,8 @@
 //! Many tasks push requests, and one consumer takes them in batches. There is no timer: requests that arrive while the
 //! consumer is busy form its next batch.
 
+use std::sync::{Mutex, MutexGuard};
 use std::task::{Poll, Waker};
-
-use parking_lot::Mutex;
 
 use crate::types::NodeError;
 
@@ -25,12 +24,23 @@ struct State<T> {
 }
 
 impl<T> BatchQueue<T> {
+    /// A panic under the lock may leave the requests inconsistent. It closes the queue, so the consumer ends without
+    /// taking them, which fails the node.
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        self.0.lock().unwrap_or_else(|poisoned| {
+            let mut state = poisoned.into_inner();
+            state.closed = Some(NodeError::Stopped);
+            state.consumer.take().into_iter().for_each(Waker::wake);
+            state
+        })
+    }
+
     /// Adds requests with `add`, unless the queue is closed. `add` returns whether the consumer may now have a batch.
     pub(super) fn push(
         &self,
         add: impl FnOnce(&mut T) -> Result<bool, NodeError>,
     ) -> Result<(), NodeError> {
-        let mut state = self.0.lock();
+        let mut state = self.lock();
         if let Some(error) = &state.closed {
             return Err(error.clone());
         }
@@ -43,25 +53,25 @@ impl<T> BatchQueue<T> {
 
     /// Accesses the pending requests without waking the consumer.
     pub(super) fn with<R>(&self, access: impl FnOnce(&mut T) -> R) -> R {
-        access(&mut self.0.lock().pending)
+        access(&mut self.lock().pending)
     }
 
     /// Wakes the consumer, because a condition outside of the queue has changed.
     pub(super) fn wake(&self) {
-        let consumer = self.0.lock().consumer.take();
+        let consumer = self.lock().consumer.take();
         consumer.into_iter().for_each(Waker::wake);
     }
 
     /// Fails all later pushes with `error`, and ends the consumer. The caller fails the pending requests.
     pub(super) fn close(&self, error: &NodeError) {
-        self.0.lock().closed = Some(error.clone());
+        self.lock().closed = Some(error.clone());
         self.wake();
     }
 
     /// Waits until `take` returns a batch. Returns `None` once the queue is closed.
     pub(super) async fn next<B>(&self, mut take: impl FnMut(&mut T) -> Option<B>) -> Option<B> {
         std::future::poll_fn(|context| {
-            let mut state = self.0.lock();
+            let mut state = self.lock();
             if state.closed.is_some() {
                 return Poll::Ready(None);
             }
@@ -89,6 +99,17 @@ mod tests {
         fn wake(self: Arc<Self>) {
             self.0.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    #[test]
+    fn a_panic_during_a_push_ends_the_consumer() {
+        let queue = BatchQueue::<Vec<u8>>::default();
+        std::panic::catch_unwind(|| queue.push(|_| panic!("interrupted"))).unwrap_err();
+        let next = pin!(queue.next(|_| Some(())));
+        assert_eq!(
+            next.poll(&mut Context::from_waker(Waker::noop())),
+            Poll::Ready(None)
+        );
     }
 
     #[test]

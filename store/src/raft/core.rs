@@ -1,7 +1,6 @@
 //! The state shared by all components of a node: its identity, its queues and its pending proposals.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -13,7 +12,7 @@ use holdfast_proto::peer::ForwardRequest;
 use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_state::{CommandResult, LogId, Reader, StateEngine, StoreError, StoredMembership};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::connectivity::Connectivity;
 use super::health::PeerConnections;
@@ -24,7 +23,7 @@ use super::read_queue::ReadQueue;
 use crate::auth::Sessions;
 use crate::lease::Lessor;
 use crate::metrics::Metrics;
-use crate::runtime::Clock;
+use crate::runtime::{Clock, Phase, Supervisor};
 use crate::storage::databases::Databases;
 use crate::storage::gc::GcHandle;
 use crate::storage::quota::QuotaReservation;
@@ -86,8 +85,7 @@ pub(crate) struct Core {
     /// Limits peers to one hash computation at a time.
     hash_permits: Arc<Semaphore>,
     on_quarantine: OnQuarantine,
-    failure: watch::Sender<Option<String>>,
-    stopped: watch::Sender<bool>,
+    pub(crate) supervisor: Supervisor,
 }
 
 /// Persists the reason why this member may no longer participate in the cluster.
@@ -118,6 +116,7 @@ pub(crate) struct CoreParts {
     pub(crate) applied: (Option<LogId>, StoredMembership),
     pub(crate) election_timeout: Duration,
     pub(crate) on_quarantine: OnQuarantine,
+    pub(crate) supervisor: Supervisor,
 }
 
 impl Core {
@@ -166,8 +165,7 @@ impl Core {
             check_revision: AtomicI64::new(0),
             hash_permits: Arc::new(Semaphore::new(1)),
             on_quarantine: parts.on_quarantine,
-            failure: watch::Sender::new(None),
-            stopped: watch::Sender::new(false),
+            supervisor: parts.supervisor,
         })
     }
 
@@ -222,7 +220,7 @@ impl Core {
 
     /// Returns whether the node has stopped or failed.
     pub(crate) fn is_stopping(&self) -> bool {
-        *self.stopped.borrow() || self.failure.borrow().is_some()
+        self.supervisor.has_reached(Phase::Failed)
     }
 
     /// Records whether this member is isolated: a follower from its leader, or a leader from its quorum. Returns
@@ -291,6 +289,10 @@ impl Core {
 
     pub(crate) fn applied(&self) -> (Option<LogId>, StoredMembership) {
         self.applied.lock().clone()
+    }
+
+    pub(crate) fn applied_id(&self) -> Option<LogId> {
+        self.applied.lock().0
     }
 
     pub(crate) fn applied_index(&self) -> u64 {
@@ -497,15 +499,7 @@ impl Core {
 
     /// Stops the node: logs the first reason, and fails all waiting requests.
     pub(crate) fn stop_with_error(&self, reason: String) {
-        self.failure.send_if_modified(|failure| {
-            let first = failure.is_none();
-            if first {
-                // Log first, because the process may exit as soon as the failure is published.
-                tracing::error!(%reason, "the node stops because of a fatal error");
-                *failure = Some(reason);
-            }
-            first
-        });
+        self.supervisor.fail(reason);
         self.fail_all(&NodeError::Stopped);
     }
 
@@ -529,31 +523,5 @@ impl Core {
             "the raft log cannot be written: {error}; check the disk and the kernel log (dmesg), then restart the \
              node: all acknowledged writes are in the log"
         ));
-    }
-
-    pub(crate) fn set_stopped(&self) {
-        self.stopped.send_replace(true);
-    }
-
-    /// Returns a future that resolves when the node has stopped. It does not borrow the core.
-    pub(crate) fn stopped(&self) -> impl Future<Output = ()> + use<> {
-        let mut receiver = self.stopped.subscribe();
-        async move {
-            // An error means that the core was dropped.
-            let _ = receiver.wait_for(|&stopped| stopped).await;
-        }
-    }
-
-    pub(crate) fn failure_receiver(&self) -> watch::Receiver<Option<String>> {
-        self.failure.subscribe()
-    }
-
-    pub(crate) async fn failure(&self) -> String {
-        let mut receiver = self.failure.subscribe();
-        match receiver.wait_for(Option::is_some).await {
-            Ok(reason) => reason.clone().unwrap_or_default(),
-            // Unreachable, because `self` owns the sender.
-            Err(_) => std::future::pending().await,
-        }
     }
 }

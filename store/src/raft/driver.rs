@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_net::BoxFuture;
@@ -18,7 +18,7 @@ use super::flush::FlushHandle;
 use super::leadership::{best_transferee, transfer, transfer_before_stop};
 use super::node::Control;
 use super::{Core, RaftOf, health, lease, membership};
-use crate::runtime::WorkerExecutor;
+use crate::runtime::Phase;
 use crate::storage::disk_monitor::SpaceLevel;
 use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport::{Inbound, Transport};
@@ -44,14 +44,37 @@ pub(super) const REMOVED_MESSAGE: &str = "this member was removed from the clust
      directory. To rejoin, add it as a new member (etcdctl member add) and start it with an empty data directory and \
      --initial-cluster-state=existing";
 
+/// The queues of a node's requests and workers.
+#[derive(Clone)]
+pub(super) struct Queues {
+    pub(super) core: Arc<Core>,
+    pub(super) apply: ApplyHandle,
+    pub(super) flush: FlushHandle,
+    pub(super) peer_progress: Arc<PeerProgressStore>,
+    pub(super) wal: Wal,
+}
+
+impl Queues {
+    /// Fails all requests, and makes the workers exit. Raft must have stopped.
+    pub(super) fn close(&self) {
+        self.core.set_leader(None);
+        self.core.fail_all(&NodeError::Stopped);
+        self.core.gc.close();
+        self.core.write_gate.space.stop();
+        self.apply.close();
+        self.flush.close();
+        self.peer_progress.close();
+        self.wal.close();
+        self.core.hub.close();
+    }
+}
+
 /// Drives a Raft node on one runtime.
 pub(super) struct Driver<R: AsyncRuntime> {
     pub(super) raft: RaftOf<R>,
     pub(super) core: Arc<Core>,
-    pub(super) apply_handle: ApplyHandle,
-    pub(super) flush_handle: FlushHandle,
+    pub(super) queues: Queues,
     pub(super) wal: Wal,
-    pub(super) exec: Arc<dyn WorkerExecutor>,
     pub(super) flush_log_bytes: u64,
     pub(super) keep_log_bytes: u64,
     /// How long a request waits for a leader, and how long without contact counts as isolation.
@@ -66,7 +89,6 @@ pub(super) struct Driver<R: AsyncRuntime> {
     pub(super) leader_lost: Mutex<Option<Duration>>,
     /// When to transfer leadership because of this member's disk.
     pub(super) transfer_at: Mutex<Option<Duration>>,
-    pub(super) stopping: AtomicBool,
 }
 
 /// Copies term and leader from openraft's metrics to the core.
@@ -90,10 +112,7 @@ pub(super) async fn follow_metrics<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             leadership = new_leadership;
         }
         if metrics.changed().await.is_err() {
-            // On a full disk, shutdown first aborts writes that wait for space, and sets `stopping` only later.
-            let is_stopping = driver.stopping.load(Ordering::Acquire)
-                || driver.core.write_gate.space.is_stopping();
-            if !is_stopping {
+            if !driver.core.supervisor.has_reached(Phase::ShuttingDown) {
                 let state = driver.raft.metrics().borrow_watched().running_state.clone();
                 let reason = state
                     .err()
@@ -116,7 +135,7 @@ pub(super) async fn run_maintenance<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
     loop {
         R::sleep(TICK_INTERVAL).await;
         // A stopping member loses contact with its peers, which should not cause a warning.
-        if driver.stopping.load(Ordering::Acquire) {
+        if driver.core.supervisor.has_reached(Phase::ShuttingDown) {
             return;
         }
         driver.core.expire();
@@ -154,14 +173,11 @@ pub(super) async fn run_maintenance<R: AsyncRuntime>(driver: Arc<Driver<R>>) {
             && driver.wal.bytes_since(flushed) > driver.flush_log_bytes
         {
             requested_flush = applied;
-            if driver.raft.trigger().snapshot().await.is_err() {
-                return;
-            }
+            // These calls fail only if Raft has stopped, which `follow_metrics` reports.
+            let _ = driver.raft.trigger().snapshot().await;
         }
-        if let Some(upto) = driver.purgeable(flushed)
-            && driver.raft.trigger().purge_log(upto).await.is_err()
-        {
-            return;
+        if let Some(upto) = driver.purgeable(flushed) {
+            let _ = driver.raft.trigger().purge_log(upto).await;
         }
     }
 }
@@ -388,18 +404,13 @@ impl<R: AsyncRuntime> Control for Driver<R> {
     }
 
     fn shutdown(&self) -> BoxFuture<()> {
-        self.stopping.store(true, Ordering::Release);
-        let peer_progress = self.peer_progress.clone();
-        let (raft, core, apply_handle, flush_handle, wal, exec) = (
-            self.raft.clone(),
-            self.core.clone(),
-            self.apply_handle.clone(),
-            self.flush_handle.clone(),
-            self.wal.clone(),
-            self.exec.clone(),
-        );
+        self.core.supervisor.advance(Phase::ShuttingDown);
+        // Otherwise the shutdown would wait for writes that are blocked on a full disk.
+        self.core.write_gate.space.stop();
+        let (raft, queues) = (self.raft.clone(), self.queues.clone());
         Box::pin(async move {
-            transfer_before_stop::<R>(&raft, &core).await;
+            let Queues { core, wal, .. } = &queues;
+            transfer_before_stop::<R>(&raft, core).await;
             core.proposals.close(&NodeError::Stopped);
             if wal.is_waiting_for_space() {
                 // Raft may be waiting for the WAL, and the WAL for space that is never freed. Abort that wait first.
@@ -413,20 +424,14 @@ impl<R: AsyncRuntime> Control for Driver<R> {
             // Flush so that the next start replays nothing. As above, apply may be waiting for the WAL, and the WAL for
             // space. The state of a failed node is not trusted, so it is not flushed.
             if !core.is_stopping() {
-                let mut flush = pin!(apply_handle.flush());
+                let mut flush = pin!(queues.apply.flush());
                 while R::timeout(TICK_INTERVAL, flush.as_mut()).await.is_err() {
                     if wal.is_waiting_for_space() {
                         wal.close();
                     }
                 }
             }
-            apply_handle.close();
-            flush_handle.close();
-            peer_progress.close();
-            wal.close();
-            core.hub.close();
-            exec.join();
-            core.set_stopped();
+            queues.close();
         })
     }
 }

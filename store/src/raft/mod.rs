@@ -1,7 +1,7 @@
 //! Raft consensus. This is the only module that uses openraft.
 //!
 //! - `node`: the interface for the layers above. `core`: the shared state. `start`, `thread`, `error`: startup.
-//! - `types`: openraft's type configuration, and conversions.
+//! - `types`: openraft's type configuration, and conversions. `supervised_runtime`: its runtime.
 //! - `log_storage`, `state_machine`: openraft's storage traits.
 //! - `proposer`, `read_queue`: batch writes and reads, each in a `batch_queue`. `forward`: forwards writes to the
 //!   leader. `read_index`: makes reads linearizable.
@@ -55,6 +55,7 @@ pub mod startup_check;
 mod state_machine;
 #[cfg(test)]
 mod storage_tests;
+mod supervised_runtime;
 #[cfg(test)]
 pub(crate) mod test_node;
 mod thread;

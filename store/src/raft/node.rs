@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use super::{Core, feature_level};
 use crate::auth::{Caller, Sessions};
 use crate::metrics::Metrics;
+use crate::runtime::Phase;
 use crate::storage::gc::GcHandle;
 use crate::storage::quota::QuotaReservation;
 use crate::storage::write_gate::{WriteDecision, WriteGate};
@@ -508,32 +509,26 @@ impl Node {
         self.inner.core.stop_with_error(reason);
     }
 
-    /// Resolves with the reason when the node fails. A failed node serves no requests.
+    /// Resolves with the reason when the node has failed, Raft has stopped and the peer port is closed.
     pub async fn failed(&self) -> String {
-        self.inner.core.failure().await
-    }
-
-    /// Returns the reason if the node has failed.
-    pub(crate) fn failure(&self) -> Option<String> {
-        self.inner.core.failure_receiver().borrow().clone()
-    }
-
-    /// Resolves with the reason when the node fails, or with `None` when it has shut down. Does not keep the node
-    /// alive.
-    pub(crate) fn stop_reason(&self) -> impl Future<Output = Option<String>> + use<> {
-        let (mut failure, stopped) = (self.inner.core.failure_receiver(), self.stopped());
-        async move {
-            tokio::select! {
-                biased;
-                reason = failure.wait_for(Option::is_some) => reason.ok().and_then(|reason| reason.clone()),
-                () = stopped => None,
-            }
+        match self.stop_reason().await {
+            Some(reason) => reason,
+            None => std::future::pending().await,
         }
     }
 
-    /// Resolves when [`Node::shutdown`] has completed.
-    pub(crate) fn stopped(&self) -> impl Future<Output = ()> + use<> {
-        self.inner.core.stopped()
+    /// Returns the reason if the node has failed. A failed node serves no requests.
+    pub fn failure(&self) -> Option<String> {
+        self.inner.core.supervisor.failure().map(str::to_owned)
+    }
+
+    /// Like [`Node::failed`], but resolves with `None` after a shutdown. Does not keep the node alive.
+    pub(crate) fn stop_reason(&self) -> impl Future<Output = Option<String>> + use<> {
+        let supervisor = self.inner.core.supervisor.clone();
+        async move {
+            supervisor.reached(Phase::Stopped).await;
+            supervisor.failure().map(str::to_owned)
+        }
     }
 
     /// Stops Raft, flushes the state to disk and stops the workers. Pending requests fail.

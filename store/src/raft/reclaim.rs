@@ -6,10 +6,12 @@
 use std::time::Duration;
 
 use holdfast_state::Reader;
+use openraft::AsyncRuntime as _;
 use tokio::time::{sleep, timeout};
 
 use super::auto_compaction::compact;
 use super::node::Node;
+use super::supervised_runtime::SupervisedRuntime;
 use crate::storage::reclaim::Demand;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -63,7 +65,7 @@ pub(super) async fn run(node: &Node) {
             sleep(GC_POLL_INTERVAL).await;
         }
         let worker = node.clone();
-        let live_bytes = tokio::task::spawn_blocking(move || {
+        let live_bytes = SupervisedRuntime::spawn_blocking(move || {
             // A failure is logged, and what cannot be freed counts as live.
             let _ = worker.defragment();
             let size = worker.write_gate().quota.size();

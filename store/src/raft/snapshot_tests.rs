@@ -36,7 +36,7 @@ use super::startup_check::Reconciliation;
 use super::state_machine::{SnapshotHandle, received};
 use super::types::{raft_entry, raft_id};
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
+use crate::runtime::{Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::storage::databases::Databases;
 use crate::storage::instrumented::{Closed, OpenEnginesGuard, TimedEngine};
 use crate::watch::{self, Hub, Identity};
@@ -102,6 +102,7 @@ impl Member {
             write_gate: Arc::default(),
             applied: (machine.applied(), machine.membership().clone()),
             election_timeout: Duration::ZERO,
+            supervisor: Supervisor::default(),
             on_quarantine: Box::new(|_| {}),
         });
         let (apply, apply_handle) = ApplyWorker::new(machine, core.clone());

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use holdfast_state::wal::{Wal, Worker};
 use holdfast_state::{LogId, Members, StateMachine, mutant};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -18,7 +17,7 @@ use super::RaftOf;
 use super::apply::ApplyWorker;
 use super::core::CoreParts;
 use super::corruption_check::CorruptionChecker;
-use super::driver::{Driver, follow_metrics, run_maintenance};
+use super::driver::{Driver, Queues, follow_metrics, run_maintenance};
 use super::error::StartError;
 use super::flush::FlushWorker;
 use super::handshake;
@@ -34,7 +33,7 @@ use super::snapshot_receiver::PartialSnapshot;
 use super::startup_check;
 use super::state_machine::StateMachineAdapter;
 use crate::metrics::Metrics;
-use crate::runtime::{BackgroundWorker, Clock, WorkerExecutor};
+use crate::runtime::{BackgroundWorker, Clock, Supervisor, WorkerExecutor};
 use crate::storage::compactor::Retention;
 use crate::storage::databases::Databases;
 use crate::storage::gc;
@@ -111,6 +110,8 @@ pub struct NodeOptions {
     pub write_gate: Arc<WriteGate>,
     /// Runs the background workers.
     pub exec: Arc<dyn WorkerExecutor>,
+    /// Receives the failures of all tasks and workers.
+    pub supervisor: Supervisor,
     /// The clock.
     pub clock: Arc<dyn Clock>,
 }
@@ -138,24 +139,27 @@ impl BackgroundWorker for LogWork {
 /// Starts a node on the current runtime. When this returns, the node is a leader or a follower, has applied everything
 /// that was committed before it last stopped, and is ready to serve.
 pub async fn start<R: AsyncRuntime>(options: NodeOptions) -> Result<Node, StartError> {
-    start_cancellable::<R>(options, &AtomicBool::new(false), &mut Cleanup::Nothing).await
+    start_cancellable::<R>(options, &AtomicBool::new(false), &mut None).await
 }
 
-/// What must be stopped after a failed start.
-pub(super) enum Cleanup {
-    /// No worker was started.
-    Nothing,
-    /// The function closes the queues of the workers.
-    Workers(Box<dyn FnOnce() + Send>),
-    /// The node is complete, but not serving.
-    Node(Node),
+/// Spawns a task that must run until the node stops.
+fn spawn<R: AsyncRuntime>(
+    core: &Core,
+    name: &'static str,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    let supervisor = core.supervisor.clone();
+    drop(R::spawn(async move {
+        task.await;
+        supervisor.ended(name);
+    }));
 }
 
-/// Like [`start`], but stops waiting for a leader once `cancelled` is set, and records in `cleanup` what is running.
+/// Like [`start`], but stops waiting for a leader once `cancelled` is set, and stores in `to_close` what must be closed.
 pub(super) async fn start_cancellable<R: AsyncRuntime>(
     options: NodeOptions,
     cancelled: &AtomicBool,
-    cleanup: &mut Cleanup,
+    to_close: &mut Option<Queues>,
 ) -> Result<Node, StartError> {
     let reconciliation = startup_check::check(&options.machine, &options.wal)?;
     let voted = options.wal.vote().map_or(0, |vote| vote.term);
@@ -181,26 +185,19 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         ),
         election_timeout: options.election_timeout,
         on_quarantine: options.on_quarantine,
+        supervisor: options.supervisor,
     });
     let peer_progress = options.handshaker.peer_progress().clone();
     let (apply, apply_handle) = ApplyWorker::new(options.machine, core.clone());
     let (flush, flush_handle) = FlushWorker::new(core.clone());
-    *cleanup = Cleanup::Workers(Box::new({
-        let (core, apply_handle, flush_handle, peer_progress, wal) = (
-            core.clone(),
-            apply_handle.clone(),
-            flush_handle.clone(),
-            peer_progress.clone(),
-            wal.clone(),
-        );
-        move || {
-            core.gc.close();
-            apply_handle.close();
-            flush_handle.close();
-            peer_progress.close();
-            wal.close();
-        }
-    }));
+    let queues = Queues {
+        core: core.clone(),
+        apply: apply_handle.clone(),
+        flush: flush_handle.clone(),
+        peer_progress: peer_progress.clone(),
+        wal: wal.clone(),
+    };
+    *to_close = Some(queues.clone());
     options
         .exec
         .start("wal", Box::new(LogWork(options.wal_worker)));
@@ -242,12 +239,7 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
             connectivity: core.connectivity.clone(),
         },
         LogStorage::new(wal.clone(), Some(core.clone())),
-        StateMachineAdapter::new(
-            core.clone(),
-            apply_handle.clone(),
-            flush_handle.clone(),
-            Some(wal.clone()),
-        ),
+        StateMachineAdapter::new(core.clone(), apply_handle, flush_handle, Some(wal.clone())),
     )
     .await
     .map_err(|error| StartError::Consensus(error.to_string()))?;
@@ -271,10 +263,8 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     let driver = Arc::new(Driver::<R> {
         raft: raft.clone(),
         core: core.clone(),
-        apply_handle,
-        flush_handle,
+        queues,
         wal,
-        exec: options.exec,
         flush_log_bytes: options.flush_log_bytes,
         keep_log_bytes: options.keep_log_bytes,
         leader_timeout: options.election_timeout * LEADER_WAIT_ELECTION_TIMEOUTS,
@@ -285,33 +275,58 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         leader_changes: AtomicU64::new(0),
         leader_lost: Mutex::default(),
         transfer_at: Mutex::default(),
-        stopping: AtomicBool::new(false),
     });
-    // Detached: each task ends when the node stops.
     let (transport, leader_timeout) = (options.transport, driver.leader_timeout);
-    drop(R::spawn(proposer::run::<R>(
-        raft.clone(),
-        core.clone(),
-        transport.clone(),
-        driver.peer_progress.clone(),
-        leader_timeout,
-    )));
-    drop(R::spawn(read_index.run(leader_timeout)));
-    drop(R::spawn(handshake::run::<R>(
-        raft.clone(),
-        core.clone(),
-        transport.clone(),
-        options.handshaker,
-    )));
-    drop(R::spawn(lease::run::<R>(core.clone(), transport)));
-    drop(R::spawn(lease::run_expiry::<R>(core.clone())));
-    drop(R::spawn(membership::run::<R>(raft.clone(), core.clone())));
-    drop(R::spawn(follow_metrics(driver.clone())));
-    drop(R::spawn(run_maintenance(driver.clone())));
+    spawn::<R>(
+        &core,
+        "the proposer",
+        proposer::run::<R>(
+            raft.clone(),
+            core.clone(),
+            transport.clone(),
+            driver.peer_progress.clone(),
+            leader_timeout,
+        ),
+    );
+    spawn::<R>(&core, "the read index task", read_index.run(leader_timeout));
+    spawn::<R>(
+        &core,
+        "the handshake task",
+        handshake::run::<R>(
+            raft.clone(),
+            core.clone(),
+            transport.clone(),
+            options.handshaker,
+        ),
+    );
+    spawn::<R>(
+        &core,
+        "the keep-alive task",
+        lease::run::<R>(core.clone(), transport),
+    );
+    spawn::<R>(
+        &core,
+        "the lease expiry task",
+        lease::run_expiry::<R>(core.clone()),
+    );
+    spawn::<R>(
+        &core,
+        "the membership task",
+        membership::run::<R>(raft.clone(), core.clone()),
+    );
+    spawn::<R>(
+        &core,
+        "the raft metrics task",
+        follow_metrics(driver.clone()),
+    );
+    spawn::<R>(
+        &core,
+        "the maintenance task",
+        run_maintenance(driver.clone()),
+    );
 
     let clock = core.clock.clone();
     let node = Node::new(core, driver.clone());
-    *cleanup = Cleanup::Node(node.clone());
     wait_until_serving::<R>(&node, &*clock, is_sole_voter, cancelled).await?;
     // A learner must know its role before it serves its first request.
     driver.update_learner_flag(&driver.core.reader.view().members);
@@ -322,13 +337,14 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
             transport: driver.transport.clone(),
             node: node.clone(),
         };
-        drop(R::spawn(checker.run(interval)));
+        spawn::<R>(&driver.core, "the corruption check", checker.run(interval));
     }
     if let Some(retention) = options.auto_compaction {
-        drop(R::spawn(super::auto_compaction::run(
-            node.clone(),
-            retention,
-        )));
+        spawn::<R>(
+            &driver.core,
+            "automatic compaction",
+            super::auto_compaction::run(node.clone(), retention),
+        );
     }
     Ok(node)
 }
@@ -419,8 +435,7 @@ async fn wait_until_serving<R: AsyncRuntime>(
         {
             Ok(()) => return Ok(()),
             Err(NodeError::Stopped) => {
-                let failed = node.failed().now_or_never();
-                return Err(failed.map_or(
+                return Err(node.failure().map_or(
                     StartError::NoLeader(NodeError::Stopped),
                     StartError::Stopped,
                 ));

@@ -8,7 +8,7 @@ use futures_util::{Stream, TryStreamExt};
 use holdfast_state::engine::checkpoint::Checkpoint;
 use holdfast_state::snapshot::Received;
 use holdfast_state::wal::Wal;
-use holdfast_state::{Entry, Payload, SnapshotMeta, StateEngine, StoreError};
+use holdfast_state::{Entry, LogId, Payload, SnapshotMeta, StateEngine, StoreError};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{AsyncRuntime, OptionalSend};
@@ -110,6 +110,7 @@ impl StateMachineAdapter {
             return Ok(());
         };
         if let Some(wal) = &self.wal {
+            assert_continues(self.core.applied_id(), &entries);
             std::future::poll_fn(|context| {
                 self.core.synced_waker.register(context.waker());
                 if wal.synced_index().is_some_and(|synced| synced >= last) {
@@ -211,6 +212,17 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types<R>, SnapshotHandle>, io::Error> {
         let stored = self.flush_handle.flush().await?;
         Ok(snapshot::<R>(&self.core, stored.as_ref()))
+    }
+}
+
+/// Panics unless the entries follow `applied` without a gap, in terms that never decrease.
+fn assert_continues(mut applied: Option<LogId>, entries: &[Entry]) {
+    for &Entry { id, .. } in entries {
+        assert!(
+            applied.is_none_or(|last| id.index == last.index + 1 && id.term >= last.term),
+            "entry {id:?} must not be applied after {applied:?}"
+        );
+        applied = Some(id);
     }
 }
 

@@ -18,7 +18,7 @@ use super::log_storage::LogStorage;
 use super::start::LogWork;
 use super::{Core, StateMachineAdapter, Types};
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, SystemClock, ThreadExecutor, WorkerExecutor};
+use crate::runtime::{Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::watch::{self, Hub, Identity};
 
 /// Creates fresh storage for openraft's test suite.
@@ -81,6 +81,7 @@ impl StoreBuilder<Types<TokioRuntime>, LogStorage, StateMachineAdapter, Guard> f
             write_gate: Arc::default(),
             applied: (machine.applied(), machine.membership().clone()),
             election_timeout: std::time::Duration::ZERO,
+            supervisor: Supervisor::default(),
             on_quarantine: Box::new(|_| {}),
         });
         let (apply, apply_handle) = ApplyWorker::new(machine, core.clone());

@@ -10,7 +10,7 @@ use super::Core;
 use super::core::CoreParts;
 use super::node::{Control, Node};
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, SystemClock};
+use crate::runtime::{Clock, Supervisor, SystemClock};
 use crate::storage::write_gate::WriteGate;
 use crate::types::{LeaseTtlStatus, NodeError, NodeStatus, TransferLeaderError};
 use crate::watch::{self, Hub, Identity};
@@ -61,6 +61,7 @@ pub(crate) fn node(write_gate: WriteGate) -> (Node, Arc<Core>) {
         write_gate: Arc::new(write_gate),
         applied: (machine.applied(), machine.membership().clone()),
         election_timeout: std::time::Duration::ZERO,
+        supervisor: Supervisor::default(),
         on_quarantine: Box::new(|_| {}),
     });
     (Node::new(core.clone(), Arc::new(NoConsensus)), core)

@@ -1,21 +1,27 @@
 //! Runs Raft on a dedicated thread, so that consensus never waits behind client connections.
+//!
+//! This thread also stops a failed node. It drops its runtime, which ends every task of Raft and closes the peer port
+//! without help from the component that failed.
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
-use openraft::impls::TokioRuntime;
 use tokio::runtime::{self, Handle};
 
 use super::error::StartError;
 use super::node::Node;
-use super::start::{Cleanup, NodeOptions, start_cancellable};
+use super::start::{NodeOptions, start_cancellable};
+use super::supervised_runtime::SupervisedRuntime;
+use crate::runtime::{Phase, Supervisor, WorkerExecutor};
 
 /// The thread and the single-threaded runtime of Raft. Peer connections run there too.
 pub(crate) struct RaftThread {
     runtime: Handle,
     thread: JoinHandle<()>,
+    supervisor: Supervisor,
+    exec: Arc<dyn WorkerExecutor>,
 }
 
 impl RaftThread {
@@ -43,44 +49,55 @@ impl RaftThread {
             .enable_all()
             .build()?;
         let handle = runtime.handle().clone();
-        let (started, result) = std::sync::mpsc::channel();
-        let run = async move {
-            let mut cleanup = Cleanup::Nothing;
-            let result = match listen() {
-                Ok(()) => {
-                    start_cancellable::<TokioRuntime>(options, &cancelled, &mut cleanup).await
-                }
-                Err(error) => Err(StartError::Thread(error)),
+        let (supervisor, exec) = (options.supervisor.clone(), options.exec.clone());
+        let (started, result) = mpsc::channel();
+        let run = move || {
+            let supervisor = options.supervisor.clone();
+            supervisor.adopt_thread();
+            let mut queues = None;
+            let serve = async {
+                listen()?;
+                let node = start_cancellable::<SupervisedRuntime>(options, &cancelled, &mut queues)
+                    .await?;
+                // The receiver is waiting below.
+                let _ = started.send(Ok(node.clone()));
+                supervisor.reached(Phase::ShuttingDown).await;
+                node.shutdown().await;
+                Ok::<(), StartError>(())
             };
-            let stopped = result.as_ref().ok().map(Node::stopped);
-            // The receiver is waiting below.
-            let _ = started.send(result);
-            match (stopped, cleanup) {
-                (Some(stopped), _) => stopped.await,
-                (None, Cleanup::Node(node)) => {
-                    node.write_gate().space.stop();
-                    node.shutdown().await;
-                }
-                (None, Cleanup::Workers(close)) => close(),
-                (None, Cleanup::Nothing) => {}
+            let served = supervisor.catch("the thread raft", || {
+                runtime.block_on(async {
+                    tokio::select! {
+                        biased;
+                        () = supervisor.reached(Phase::Failed) => Ok(()),
+                        served = serve => served,
+                    }
+                })
+            });
+            // This drops all tasks. Only name lookups may continue in the background.
+            runtime.shutdown_background();
+            supervisor.advance(Phase::Stopped);
+            if let Some(queues) = queues {
+                queues.close();
+            }
+            if let Some(Err(error)) = served {
+                let _ = started.send(Err(error));
             }
         };
-        let thread = thread::Builder::new()
-            .name("raft".to_owned())
-            .spawn(move || runtime.block_on(run))?;
         let this = Self {
             runtime: handle,
-            thread,
+            thread: thread::Builder::new().name("raft".to_owned()).spawn(run)?,
+            supervisor,
+            exec,
         };
-        match result.recv() {
-            Ok(Ok(node)) => Ok((node, this)),
-            Ok(Err(error)) => {
-                this.join();
-                Err(error)
-            }
-            // The workers' queues were not closed, so they cannot be joined.
-            Err(_) => panic!("the raft thread panicked during startup"),
-        }
+        let error = match result.recv() {
+            Ok(Ok(node)) => return Ok((node, this)),
+            Ok(Err(error)) => error,
+            Err(_) => StartError::Stopped(this.supervisor.failure().unwrap_or_default().to_owned()),
+        };
+        // The supervisor has reported any panic.
+        let _ = this.thread.join();
+        Err(error)
     }
 
     /// Returns a handle to the runtime.
@@ -88,16 +105,11 @@ impl RaftThread {
         &self.runtime
     }
 
-    /// Shuts the node down, and blocks until the thread has ended and the peer port is closed.
-    pub(crate) fn shutdown(self, node: &Node) {
-        let node = node.clone();
-        self.runtime.spawn(async move { node.shutdown().await });
-        self.join();
-    }
-
-    fn join(self) {
-        if self.thread.join().is_err() {
-            tracing::error!("the raft thread panicked");
-        }
+    /// Shuts the node down unless it has failed, and blocks until this thread and all workers have ended.
+    pub(crate) fn shutdown(self) {
+        self.supervisor.advance(Phase::ShuttingDown);
+        // The supervisor has reported any panic.
+        let _ = self.thread.join();
+        self.exec.join();
     }
 }

@@ -4,6 +4,7 @@
 //! them on one thread in any order.
 
 pub mod rlimit;
+mod supervisor;
 pub(crate) mod throttle;
 
 use std::sync::Arc;
@@ -11,6 +12,9 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::{Condvar, Mutex};
+
+pub use self::supervisor::Supervisor;
+pub(crate) use self::supervisor::{Phase, supervised};
 
 /// A worker that consumes a queue.
 pub trait BackgroundWorker: Send {
@@ -22,6 +26,11 @@ pub trait BackgroundWorker: Send {
 
     /// Returns whether a step would do anything now.
     fn has_work(&self) -> bool;
+
+    /// Returns whether the queue may be closed before the node shuts down. Otherwise an early end fails the node.
+    fn may_end_early(&self) -> bool {
+        false
+    }
 
     /// Runs on the current thread until the queue is closed.
     fn run(mut self: Box<Self>) {
@@ -38,32 +47,45 @@ pub trait WorkerExecutor: Send + Sync {
     fn join(&self);
 }
 
-/// One OS thread for each worker.
+/// One supervised OS thread for each worker.
 #[derive(Default)]
 pub struct ThreadExecutor {
+    supervisor: Supervisor,
     running: Mutex<Vec<thread::JoinHandle<()>>>,
+}
+
+impl ThreadExecutor {
+    pub(crate) fn new(supervisor: Supervisor) -> Self {
+        Self {
+            supervisor,
+            running: Mutex::default(),
+        }
+    }
 }
 
 impl WorkerExecutor for ThreadExecutor {
     fn start(&self, name: &'static str, worker: Box<dyn BackgroundWorker>) {
-        let spawned = thread::Builder::new()
-            .name(name.to_owned())
-            .spawn(move || worker.run());
-        // A node cannot work without its workers.
-        let handle = spawned.unwrap_or_else(|error| {
-            panic!(
+        let supervisor = self.supervisor.clone();
+        let run = move || {
+            let (name, may_end_early) = (format!("the thread {name}"), worker.may_end_early());
+            supervisor.catch(&name, || worker.run());
+            if !may_end_early {
+                supervisor.ended(&name);
+            }
+        };
+        match thread::Builder::new().name(name.to_owned()).spawn(run) {
+            Ok(handle) => self.running.lock().push(handle),
+            Err(error) => self.supervisor.fail(format!(
                 "cannot start the thread {name}: {error}; raise the thread limit of this process"
-            )
-        });
-        self.running.lock().push(handle);
+            )),
+        }
     }
 
     fn join(&self) {
         let running = std::mem::take(&mut *self.running.lock());
         for handle in running {
-            if handle.join().is_err() {
-                tracing::error!("a worker thread panicked");
-            }
+            // The supervisor has reported any panic.
+            let _ = handle.join();
         }
     }
 }

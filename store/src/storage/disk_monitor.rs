@@ -17,12 +17,13 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_state::wal::Wal;
 use parking_lot::{Condvar, Mutex};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
+
+use crate::runtime::BackgroundWorker;
 
 /// How often free space is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -352,35 +353,47 @@ pub(crate) struct MonitorTargets {
     pub on_poll: Box<dyn Fn() + Send>,
 }
 
-/// The thread that polls free disk space.
+/// The worker that polls free disk space, until [`DiskSpace::stop`].
 pub(crate) struct Monitor {
     space: Arc<DiskSpace>,
-    thread: Option<JoinHandle<()>>,
+    targets: MonitorTargets,
+    volumes: Vec<Volume>,
 }
 
 impl Monitor {
-    /// Polls once, then continues in the background.
-    pub(crate) fn start(space: Arc<DiskSpace>, targets: MonitorTargets) -> io::Result<Self> {
+    /// Polls once, so that the first writes are already checked.
+    pub(crate) fn new(space: Arc<DiskSpace>, targets: MonitorTargets) -> io::Result<Self> {
         let volumes = volumes(&targets)?;
         poll(&space, &targets, &volumes);
-        let shared = space.clone();
-        let thread = std::thread::Builder::new()
-            .name("disk-space".to_owned())
-            .spawn(move || run(&shared, &targets, &volumes))?;
         Ok(Self {
             space,
-            thread: Some(thread),
+            targets,
+            volumes,
         })
     }
+}
 
-    /// Stops the thread and wakes all blocked writes.
-    pub(crate) fn stop(mut self) {
-        self.space.stop();
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the disk monitor thread panicked");
+impl BackgroundWorker for Monitor {
+    fn step(&mut self) -> bool {
+        poll(&self.space, &self.targets, &self.volumes);
+        false
+    }
+
+    fn wait(&mut self) -> bool {
+        let space = &self.space;
+        let mut state = space.state.lock();
+        if !state.is_stopping && !state.is_poll_requested {
+            space.poll_requested.wait_for(&mut state, POLL_INTERVAL);
         }
+        if !state.is_stopping && std::mem::take(&mut state.is_poll_requested) {
+            // A blocked write retries once per interval, so polling much more often is useless.
+            space.poll_requested.wait_for(&mut state, POLL_INTERVAL / 4);
+        }
+        !state.is_stopping
+    }
+
+    fn has_work(&self) -> bool {
+        self.space.state.lock().is_poll_requested
     }
 }
 
@@ -403,25 +416,6 @@ fn volumes(targets: &MonitorTargets) -> io::Result<Vec<Volume>> {
         has_database: false,
     });
     Ok([data].into_iter().chain(wal).collect())
-}
-
-fn run(space: &DiskSpace, targets: &MonitorTargets, volumes: &[Volume]) {
-    loop {
-        {
-            let mut state = space.state.lock();
-            if !state.is_stopping && !state.is_poll_requested {
-                space.poll_requested.wait_for(&mut state, POLL_INTERVAL);
-            }
-            if state.is_stopping {
-                return;
-            }
-            if std::mem::take(&mut state.is_poll_requested) {
-                // A blocked write retries once per interval, so polling much more often is useless.
-                space.poll_requested.wait_for(&mut state, POLL_INTERVAL / 4);
-            }
-        }
-        poll(space, targets, volumes);
-    }
 }
 
 fn poll(space: &DiskSpace, targets: &MonitorTargets, volumes: &[Volume]) {

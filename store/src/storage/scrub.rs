@@ -14,7 +14,7 @@ use holdfast_state::wal::{Wal, WalPosition};
 use parking_lot::{Condvar, Mutex};
 
 use crate::metrics::Metrics;
-use crate::runtime::{BackgroundWorker, Clock};
+use crate::runtime::{BackgroundWorker, Clock, Supervisor};
 use crate::types::error_chain;
 
 /// The delay between passes.
@@ -48,7 +48,7 @@ enum Position {
 
 /// The scrub worker.
 pub(crate) struct Scrub {
-    on_corruption: Box<dyn Fn(String) + Send>,
+    supervisor: Supervisor,
     engine: Arc<dyn StateEngine>,
     wal: Wal,
     metrics: Arc<Metrics>,
@@ -69,13 +69,13 @@ impl Scrub {
         metrics: Arc<Metrics>,
         clock: Arc<dyn Clock>,
         rate: u64,
-        on_corruption: Box<dyn Fn(String) + Send>,
+        supervisor: Supervisor,
     ) -> (Self, ScrubHandle) {
         let handle = ScrubHandle::default();
         let scrub = Self {
             engine,
             metrics,
-            on_corruption,
+            supervisor,
             wal,
             due: clock.now(),
             clock,
@@ -120,7 +120,15 @@ impl Scrub {
 }
 
 impl BackgroundWorker for Scrub {
+    /// It is closed before the shutdown begins.
+    fn may_end_early(&self) -> bool {
+        true
+    }
+
     fn step(&mut self) -> bool {
+        if self.supervisor.failure().is_some() {
+            self.handle.close();
+        }
         if self.is_closed() || !self.is_due() {
             return false;
         }
@@ -137,8 +145,7 @@ impl BackgroundWorker for Scrub {
                 self.due = self.clock.now() + delay;
             }
             Err(reason) => {
-                (self.on_corruption)(format!("the scrub: {reason}"));
-                self.handle.close();
+                self.supervisor.fail(format!("the scrub: {reason}"));
             }
         }
         true

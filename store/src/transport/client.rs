@@ -32,6 +32,7 @@ use super::server::{
 };
 use super::{Peer, PeerError, RequestStream, ResponseStream, Transport};
 use crate::metrics::Metrics;
+use crate::runtime::supervised;
 
 /// The initial and maximum backoff between connection attempts.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
@@ -236,12 +237,12 @@ impl PeerConnection {
         let to = self.to;
         let connection = self.connection.get_or_init(|| {
             let (sender, receiver) = watch::channel(None);
-            tokio::spawn(maintain_connection(
+            tokio::spawn(supervised(maintain_connection(
                 self.shared.clone(),
                 to,
                 self.purpose,
                 sender,
-            ));
+            )));
             receiver
         });
         let mut connection = connection.clone();

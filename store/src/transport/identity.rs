@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 
 use super::addresses::PeerAddresses;
 use super::client;
+use crate::runtime::supervised;
 
 /// The timeout for one member list request.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -95,7 +96,7 @@ impl IdentityVerifier {
         };
         let (cluster_id, addresses) = (self.cluster_id, self.addresses.clone());
         let connector = self.connector.clone();
-        tokio::spawn(async move {
+        tokio::spawn(supervised(async move {
             let known = addresses.members().into_iter();
             let urls: Vec<String> = known.flat_map(|member| member.peer_urls).collect();
             for url in &urls {
@@ -114,7 +115,7 @@ impl IdentityVerifier {
             }
             tokio::time::sleep(MIN_DISCOVERY_INTERVAL).await;
             drop(permit);
-        });
+        }));
     }
 }
 

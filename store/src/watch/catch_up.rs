@@ -226,6 +226,11 @@ impl CatchUpWorker {
 }
 
 impl BackgroundWorker for CatchUpWorker {
+    /// It ends with the hub.
+    fn may_end_early(&self) -> bool {
+        true
+    }
+
     fn step(&mut self) -> bool {
         let jobs = self.jobs.take();
         let has_worked = !jobs.is_empty();

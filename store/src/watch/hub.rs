@@ -512,6 +512,11 @@ impl HubWorker {
 }
 
 impl BackgroundWorker for HubWorker {
+    /// A server ends its watches before it drains its connections.
+    fn may_end_early(&self) -> bool {
+        true
+    }
+
     fn step(&mut self) -> bool {
         if self.has_ended {
             return false;

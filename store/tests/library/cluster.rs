@@ -1,9 +1,12 @@
 //! Clusters of several members in one process.
 
-use futures_util::StreamExt as _;
+use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
+use holdfast_store::internal::bootstrap::handle_of;
 use holdfast_store::{Builder, ErrorKind, Store};
 use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::eventually_async;
@@ -66,6 +69,82 @@ async fn a_cluster_with_peer_tls_survives_the_loss_of_its_leader_but_not_of_its_
         stores[0].range("color").serializable().await.unwrap().kvs[0].value,
         "green"
     );
+}
+
+/// Repeats `fail` on the leader until that stops. Checks that it is replaced while its `Store` still exists.
+async fn assert_failed_leader_is_replaced(reason: &str, fail: impl AsyncFn(&Store)) {
+    let mut stores = start_three("http", |builder, _| builder).await;
+    let failed = stores.remove(leader(&stores).await);
+    let url = handle_of(&failed).unwrap().own.peer_urls[0].clone();
+    eventually_async("the failure", async || {
+        fail(&failed).await;
+        failed.status().is_err()
+    })
+    .await;
+
+    let found = failed.stopped().await.to_string();
+    assert!(found.contains(reason), "{found}");
+    std::net::TcpStream::connect(url.trim_start_matches("http://")).unwrap_err();
+    assert_eq!(kind(failed.get("color").await), ErrorKind::Stopped);
+    put(&stores[0], "color", "green").await;
+    failed.shutdown().await;
+}
+
+/// Polls a request once, so that the named thread of the store panics when it completes the request.
+fn panic_on_wake<F: Future>(thread: &'static str, request: F) -> impl Sized {
+    struct Panic(&'static str);
+
+    impl Wake for Panic {
+        fn wake(self: Arc<Self>) {
+            assert_ne!(std::thread::current().name(), Some(self.0), "injected");
+        }
+    }
+
+    let mut request = Box::pin(request);
+    let waker = Waker::from(Arc::new(Panic(thread)));
+    let _ = request.as_mut().poll(&mut Context::from_waker(&waker));
+    request
+}
+
+#[tokio::test]
+async fn a_leader_is_replaced_after_an_error() {
+    assert_failed_leader_is_replaced("injected", async |store| {
+        handle_of(store)
+            .unwrap()
+            .node
+            .stop_with_error("injected".to_owned());
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_is_replaced_after_a_panic_in_apply() {
+    assert_failed_leader_is_replaced("the thread apply panicked", async |store| {
+        let _write = panic_on_wake("apply", store.put("a", "1").into_future());
+        let _ = store.put("b", "1").await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_is_replaced_after_a_panic_in_the_hub() {
+    assert_failed_leader_is_replaced("the thread hub panicked", async |store| {
+        let (mut first, mut second) = (store.watch("a"), store.watch("a"));
+        let _event = panic_on_wake("hub", first.next());
+        if store.put("a", "1").await.is_ok() {
+            second.next().await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_leader_is_replaced_after_a_panic_in_a_raft_task() {
+    assert_failed_leader_is_replaced("a raft task panicked", async |store| {
+        let _read = panic_on_wake("raft", store.get("a"));
+        let _ = store.get("b").await;
+    })
+    .await;
 }
 
 #[tokio::test]

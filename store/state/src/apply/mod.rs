@@ -300,6 +300,19 @@ impl StateMachine {
         let feature_level = writer.feature_level;
         let (changes, leases) = (writer.sets, writer.lease_changes);
         let tokens = writer.token_changes;
+        // Checked before the write, so that a violation reaches neither the disk nor a client.
+        assert!(
+            changes
+                .iter()
+                .map(|set| set.revision)
+                .eq(self.revision + 1..=revision),
+            "the revisions from {} to {revision} must be consecutive",
+            self.revision
+        );
+        assert!(
+            (self.compact_revision..=revision).contains(&compact_revision),
+            "the compacted revision {compact_revision} must neither decrease nor exceed {revision}"
+        );
         if let Some(applied) = applied
             && self.applied != Some(applied)
         {

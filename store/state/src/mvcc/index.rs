@@ -574,7 +574,7 @@ pub(crate) struct Builder {
 impl Builder {
     /// Adds an index entry after all others.
     pub(crate) fn push(&mut self, entry: IndexEntry) {
-        debug_assert!(
+        assert!(
             self.entries
                 .last()
                 .or(self.last.as_ref())

@@ -7,13 +7,12 @@
 //! A retained view makes the writer copy the nodes that it modifies, and keeps replaced records in memory. Both costs
 //! are bounded by limits on the number of views, their rate and their estimated size. The caller passes the time.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
-use parking_lot::Mutex;
 
 use super::reader::View;
 
@@ -71,6 +70,13 @@ struct RetainedView {
 }
 
 impl RetainedViews {
+    /// Requests change the views. If one of them panics meanwhile, so does the periodic expiry, which fails the node.
+    fn lock(&self) -> MutexGuard<'_, Vec<RetainedView>> {
+        self.views
+            .lock()
+            .expect("a panic interrupted a change of the retained views")
+    }
+
     pub(crate) fn new(budget_bytes: u64) -> Self {
         Self {
             views: Mutex::default(),
@@ -84,7 +90,7 @@ impl RetainedViews {
         if self.len.load(Ordering::Acquire) == 0 {
             return None;
         }
-        let views = self.views.lock();
+        let views = self.lock();
         let retained = views
             .iter()
             .find(|retained| retained.view.revision == revision)?;
@@ -113,7 +119,7 @@ impl RetainedViews {
         } else {
             request.revision
         };
-        let mut views = self.views.lock();
+        let mut views = self.lock();
         let found = views
             .iter()
             .position(|retained| retained.view.revision == revision);
@@ -146,7 +152,7 @@ impl RetainedViews {
         if self.len.load(Ordering::Acquire) == 0 {
             return;
         }
-        let mut views = self.views.lock();
+        let mut views = self.lock();
         // No page is read at a compacted revision, but its view would block GC.
         let is_readable =
             |retained: &RetainedView| retained.view.revision >= latest.compact_revision;
@@ -159,12 +165,12 @@ impl RetainedViews {
 
     /// Drops all views: the engine's state was replaced.
     pub(crate) fn clear(&self) {
-        self.views.lock().clear();
+        self.lock().clear();
         self.len.store(0, Ordering::Release);
     }
 
     pub(crate) fn retained_stats(&self, latest: &View) -> RetainedStats {
-        let views = self.views.lock();
+        let views = self.lock();
         RetainedStats {
             views: views.len(),
             bytes: bytes(&views, latest),

@@ -151,7 +151,7 @@ impl Record {
 
     /// The record as an encoded `mvccpb.KeyValue`.
     pub fn encoded(&self) -> &[u8] {
-        debug_assert!(
+        assert!(
             self.0.first() == Some(&KEY),
             "a record without its value stays in the index"
         );

@@ -155,7 +155,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Resets the buffer to the bytes of a partly filled block.
     pub(super) fn reset_to(&mut self, held: &[u8]) {
-        debug_assert!(held.len() < BLOCK, "the block must be partly filled");
+        assert!(held.len() < BLOCK, "the block must be partly filled");
         self.bytes.truncate(0);
         self.bytes.extend_from_slice(held);
         self.held = held.len();

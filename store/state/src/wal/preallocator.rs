@@ -4,13 +4,14 @@
 //! does it between batches.
 
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
 use super::segment::{self, EmptySegment};
-use super::state::Shared;
+use super::state::{Failure, Shared};
 
 /// The delay before preallocation is retried on a full disk.
 const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -143,8 +144,19 @@ impl Shared {
         }
     }
 
-    /// Does pending work until [`Preallocator::stop`].
+    /// Does pending work until [`Preallocator::stop`]. A panic fails the WAL.
     pub(super) fn run_preallocator(&self) {
+        if catch_unwind(AssertUnwindSafe(|| self.preallocate_until_stopped())).is_err() {
+            let failure = Failure::new(&io::Error::other("the thread wal-prealloc panicked"));
+            self.state.lock().failure.get_or_insert(failure);
+            self.synced.notify_all();
+            // The worker may be waiting for the segment.
+            self.preallocator.work.lock().creating = None;
+            self.preallocator.wake();
+        }
+    }
+
+    fn preallocate_until_stopped(&self) {
         loop {
             while self.preallocate_step() {}
             let mut work = self.preallocator.work.lock();

@@ -1,5 +1,6 @@
 //! The thread that writes the WAL, and adds a sync marker when it is idle.
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,20 +53,24 @@ impl Worker {
         if preallocator.is_err() {
             self.shared.preallocator.set_thread(false);
         }
+        let written = catch_unwind(AssertUnwindSafe(|| self.write_until_closed()));
+        self.shared.preallocator.stop();
+        if let Ok(thread) = preallocator {
+            // It reports a panic as a failure of the WAL.
+            let _ = thread.join();
+        }
+        written.unwrap_or_else(|panic| resume_unwind(panic));
+    }
+
+    fn write_until_closed(&mut self) {
         loop {
             match self.wake() {
                 Wake::Queued => {
                     self.run_once();
                 }
                 Wake::Idle => self.write_marker(),
-                Wake::Closed => break,
+                Wake::Closed => return self.write_marker(),
             }
-        }
-        self.write_marker();
-        self.shared.preallocator.stop();
-        if let Ok(thread) = preallocator {
-            // It does nothing that could panic; and if it did, the log is complete without it.
-            let _ = thread.join();
         }
     }
 
