@@ -11,7 +11,7 @@ pub enum NodeError {
     /// The command was committed, but rejected when it was applied. Nothing changed.
     #[error(transparent)]
     Rejected(#[from] RequestError),
-    /// Too many requests are queued. The request was not proposed.
+    /// Too many requests are queued. The request had no effect.
     #[error("too many requests are queued")]
     TooManyRequests,
     /// The database is over its quota, or the disk is full. The request was not proposed.
@@ -20,7 +20,7 @@ pub enum NodeError {
     /// Some members run a version that does not support this request. It was not proposed.
     #[error("some members run a version that does not support this request")]
     UnsupportedByCluster,
-    /// The request exceeds the configured limit. It was not proposed.
+    /// The request exceeds a size limit. It had no effect.
     #[error("the request is too large")]
     TooLarge,
     /// No leader is known. The request was not proposed.

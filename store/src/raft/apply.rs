@@ -138,7 +138,15 @@ impl ApplyWorker {
     }
 
     fn apply(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
-        let outcome = self.machine.apply(entries)?;
+        let last = entries.last().map(|entry| entry.id.index);
+        while self.machine.applied().map(|id| id.index) < last {
+            self.apply_batch(entries)?;
+        }
+        Ok(())
+    }
+
+    fn apply_batch(&mut self, entries: &[Entry]) -> Result<(), StoreError> {
+        let outcome = self.machine.apply_some(entries)?;
         if !outcome.leases.is_empty() {
             let now = self.core.clock.now();
             self.core.lessor.apply_changes(&outcome.leases, now);

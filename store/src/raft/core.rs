@@ -10,7 +10,9 @@ use futures_util::task::AtomicWaker;
 use holdfast_net::shard::ReplyBatch;
 use holdfast_proto::peer::ForwardRequest;
 use holdfast_proto::peer::forward_response::Outcome;
-use holdfast_state::{CommandResult, LogId, Reader, StateEngine, StoreError, StoredMembership};
+use holdfast_state::{
+    CommandResult, LogId, Reader, RequestError, StateEngine, StoreError, StoredMembership,
+};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -378,7 +380,11 @@ impl Core {
                     committed.saturating_sub(*proposed),
                     now.saturating_sub(*committed),
                 ];
-                let result = applied.result.map_err(NodeError::Rejected);
+                let result = applied.result.map_err(|error| match error {
+                    RequestError::TooManyRequests => NodeError::TooManyRequests,
+                    RequestError::TooLarge => NodeError::TooLarge,
+                    error => NodeError::Rejected(error),
+                });
                 replies.add(waiter.reply, ProposalResult { result, stages });
             }
         }

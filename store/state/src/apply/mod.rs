@@ -1,5 +1,6 @@
 //! The single writer: turns log entries into one engine batch, a new view, responses and change sets.
 
+mod copy_budget;
 mod install;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use holdfast_proto::command::member_change::Change;
 use holdfast_proto::command::{AuthChange, Batch as Envelope, Command, MemberChange};
 use prost::Message;
 
+use self::copy_budget::MAX_COPIED_BYTES;
 use crate::auth::{Access, Auth, Caller, TokenChange};
 use crate::cluster::alarms::Alarms;
 use crate::cluster::members::Members;
@@ -40,6 +42,9 @@ pub const BATCH_FORMAT: u32 = 1;
 
 /// The revision of an empty store.
 const FIRST_REVISION: i64 = 1;
+
+/// A longer user name is truncated, because one range delete stores it once for each key.
+const MAX_AUTHOR_BYTES: usize = 512;
 
 /// Memory settings of the state machine.
 #[derive(Clone, Debug)]
@@ -233,17 +238,35 @@ impl StateMachine {
     ///
     /// Entries at or below [`StateMachine::applied`] are skipped, so a replay may start anywhere.
     pub fn apply(&mut self, entries: &[Entry]) -> Result<ApplyResult, StoreError> {
+        self.apply_within(entries, u64::MAX)
+    }
+
+    /// Like [`StateMachine::apply`], but with bounded memory: it may end the batch after any new entry. Call it again
+    /// until [`StateMachine::applied`] is the last one.
+    pub fn apply_some(&mut self, entries: &[Entry]) -> Result<ApplyResult, StoreError> {
+        self.apply_within(entries, MAX_COPIED_BYTES)
+    }
+
+    fn apply_within(
+        &mut self,
+        entries: &[Entry],
+        max_copied: u64,
+    ) -> Result<ApplyResult, StoreError> {
         if self.is_stopped {
             return Err(StoreError::Stopped);
         }
         // Nothing is rolled back after an error, so an early return leaves the state machine stopped.
         self.is_stopped = true;
-        let outcome = self.apply_batch(entries)?;
+        let outcome = self.apply_batch(entries, max_copied)?;
         self.is_stopped = false;
         Ok(outcome)
     }
 
-    fn apply_batch(&mut self, entries: &[Entry]) -> Result<ApplyResult, StoreError> {
+    fn apply_batch(
+        &mut self,
+        entries: &[Entry],
+        max_copied: u64,
+    ) -> Result<ApplyResult, StoreError> {
         self.indexes.begin();
         self.batch.clear();
         let mut results = Vec::new();
@@ -272,6 +295,7 @@ impl StateMachine {
             budget: ResponseBudget::new(true),
             sets: Vec::new(),
         };
+        let mut copied = 0;
         for entry in entries {
             if applied.is_some_and(|applied| entry.id.index <= applied.index) {
                 continue;
@@ -287,7 +311,8 @@ impl StateMachine {
                 }
                 Payload::Commands(encoded) => {
                     let envelope = envelope(entry.id.index, encoded, max_feature_level)?;
-                    apply_commands(&mut writer, entry.id, &envelope, respond_to, &mut results)?;
+                    copied +=
+                        apply_commands(&mut writer, entry.id, &envelope, respond_to, &mut results)?;
                 }
             }
             if self.terms.latest() != Some(entry.id.term) {
@@ -295,6 +320,9 @@ impl StateMachine {
                 has_new_term = true;
             }
             applied = Some(entry.id);
+            if copied >= max_copied {
+                break;
+            }
         }
         let (revision, compact_revision) = (writer.revision, writer.compact_revision);
         let feature_level = writer.feature_level;
@@ -627,23 +655,38 @@ pub fn member_changes(
     Ok(changes.collect())
 }
 
+/// Applies the commands of one entry, and returns their charge for the stored data that they copied.
 fn apply_commands(
     writer: &mut Writer<'_>,
     id: LogId,
     envelope: &Envelope,
     respond_to: Option<(u64, u64)>,
     results: &mut Vec<CommandResult>,
-) -> Result<(), StoreError> {
+) -> Result<u64, StoreError> {
     writer.feature_level = writer.feature_level.max(envelope.feature_level);
     writer.time_ms = envelope.leader_time_ms;
     results.reserve(envelope.commands.len());
+    let is_bounded = writer.feature_level >= feature_level::BOUNDED_COPIES;
+    let mut copied = 0;
     for command in &envelope.commands {
         let origin = (command.member_id, command.boot_count);
         writer.budget = ResponseBudget::new(respond_to.is_none_or(|here| here == origin));
         writer.author.clone_from(&command.user);
+        while is_bounded && writer.author.len() > MAX_AUTHOR_BYTES {
+            writer.author.pop();
+        }
         let op = command.op.as_ref();
         let op = op.expect("unknown commands were rejected before");
-        let result = apply_command(writer, id, caller_of(command), op)?;
+        let (may_copy, before) = (copy_budget::may_copy(op), writer.batch.bytes());
+        let result = if is_bounded && may_copy && copied >= MAX_COPIED_BYTES {
+            Err(RequestError::TooManyRequests)
+        } else {
+            apply_command(writer, id, caller_of(command), op)?
+        };
+        if may_copy && let Ok(response) = &result {
+            let written = writer.batch.bytes() - before;
+            copied += copy_budget::charge(response, writer.budget.used(), written);
+        }
         writer.finish_command();
         let &Command {
             member_id: member,
@@ -658,7 +701,7 @@ fn apply_commands(
             result,
         });
     }
-    Ok(())
+    Ok(copied)
 }
 
 /// Returns the identity under which a command was proposed.

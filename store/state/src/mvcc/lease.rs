@@ -20,7 +20,8 @@ impl Writer<'_> {
         request: &LeaseGrantRequest,
         index: u64,
     ) -> Result<LeaseGrantResponse, RequestError> {
-        let (id, ttl) = (request.id, request.ttl);
+        // A negative TTL would count as corruption at the next start.
+        let (id, ttl) = (request.id, request.ttl.max(0));
         let generation = if self.feature_level >= feature_level::LEASE_GENERATIONS {
             index
         } else {

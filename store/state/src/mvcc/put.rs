@@ -19,8 +19,12 @@ impl Writer<'_> {
         }
     }
 
-    /// Checks the preconditions of a put. If both checks fail, etcd reports the lease.
+    /// Checks the preconditions of a put. If both the lease and the key are missing, etcd reports the lease.
     pub(crate) fn check_put(&self, request: &PutRequest) -> Result<(), RequestError> {
+        // A record cannot be encoded without a key, and not every service validates its puts.
+        if request.key.is_empty() {
+            return Err(RequestError::EmptyKey);
+        }
         if request.lease != 0 && self.leases.lease_ttl(request.lease).is_none() {
             return Err(RequestError::LeaseNotFound(request.lease));
         }

@@ -70,6 +70,11 @@ impl ResponseBudget {
         !self.is_exceeded.get()
     }
 
+    /// Returns the bytes charged to a budget from [`ResponseBudget::new`].
+    pub(crate) fn used(&self) -> u64 {
+        MAX_RESPONSE_BYTES - self.remaining.get()
+    }
+
     /// Returns whether the budget was exceeded.
     pub(crate) fn is_exceeded(&self) -> bool {
         self.is_exceeded.get()

@@ -18,8 +18,12 @@ use super::writer::{Writer, header};
 use crate::engine::Step;
 use crate::schema;
 use crate::types::error::StoreError;
+use crate::types::feature_level::BOUNDED_COPIES;
 use crate::types::record::{IndexEntry, Record, VersionMeta};
 use crate::types::response::RequestError;
+
+/// The maximum bytes of stored values that a transaction writes again with `ignore_value`.
+const MAX_REWRITTEN_BYTES: u64 = 64 << 20;
 
 /// The branch that the compares chose, nested transactions included.
 pub(super) struct Path<'a> {
@@ -61,6 +65,10 @@ impl Writer<'_> {
         if let Err(error) = self.check_path(&path) {
             return Ok(Err(error));
         }
+        if self.feature_level >= BOUNDED_COPIES && self.rewritten_bytes(&path) > MAX_REWRITTEN_BYTES
+        {
+            return Ok(Err(RequestError::TooLarge));
+        }
         // Reads see earlier writes of the transaction, so the response size is known only after executing it.
         let savepoint = self.batch.savepoint();
         self.undo_log = path.has_data().then(Vec::new);
@@ -86,6 +94,18 @@ impl Writer<'_> {
             }
         }
         Ok(())
+    }
+
+    fn rewritten_bytes(&self, path: &Path<'_>) -> u64 {
+        let bytes = path.steps.iter().map(|step| match step {
+            PathStep::Put(request) if request.ignore_value => {
+                let entry = self.indexes.working().get(&request.key);
+                entry.map_or(0, |entry| entry.meta().value_len)
+            }
+            PathStep::Txn(path) => self.rewritten_bytes(path),
+            _ => 0,
+        });
+        bytes.sum()
     }
 
     fn run(&mut self, path: &Path<'_>) -> Result<TxnResponse, StoreError> {

@@ -59,6 +59,15 @@ pub enum RequestError {
     /// The keys and values of the response exceed [`MAX_RESPONSE_BYTES`](crate::mvcc::response_budget::MAX_RESPONSE_BYTES).
     #[error("response is too large")]
     ResponseTooLarge,
+    /// A put has no key.
+    #[error("the key is empty")]
+    EmptyKey,
+    /// The values that a transaction keeps with `ignore_value` are too large to be written again.
+    #[error("the request is too large")]
+    TooLarge,
+    /// Earlier commands of the same entry have copied too much stored data. The command may be retried.
+    #[error("too many large requests")]
+    TooManyRequests,
     /// The revision does not exist yet.
     #[error("revision {requested} is in the future (current: {current})")]
     FutureRevision {

@@ -16,6 +16,7 @@ mod etcd_files;
 mod faulty_engine;
 mod feature_level;
 mod generate;
+mod hostile_commands;
 mod leases;
 mod members;
 mod model;
