@@ -112,6 +112,14 @@ pub fn restore(
         versions,
         ..
     } = imported;
+    if imported.missing_leases > 0 {
+        report(Progress::Note(&format!(
+            "the snapshot lacks {} leases that have keys: they are granted again with a TTL of {} seconds, so these \
+             keys expire soon after the start",
+            imported.missing_leases,
+            import::MISSING_LEASE_TTL
+        )));
+    }
     let oldest = compact_revision.max(1);
     report(Progress::Note(&format!(
         "restored revisions {oldest} to {revision} (versions of keys: {versions}) into {}; \

@@ -63,18 +63,11 @@ pub fn export(
     check_cancelled: impl Fn() -> Result<(), String>,
 ) -> Result<ExportStats, ExportError> {
     let node = &handle.node;
-    let members = handle.members();
-    let removed = node.reader().view().members.removed().collect();
     let options = export::Options {
         storage_version: CLAIMED_VERSION.to_owned(),
         cluster_version: CLAIMED_VERSION.to_owned(),
-        members: members.iter().map(attributes).collect(),
-        learners: members
-            .iter()
-            .filter(|member| member.is_learner)
-            .map(|member| member.id)
-            .collect(),
-        removed,
+        initial_members: [Member::clone(&handle.own)].into_iter().collect(),
+        encode_member: attributes,
         sort_bytes: SORT_BYTES,
     };
     let mut check = || {
@@ -99,7 +92,7 @@ pub fn export(
 }
 
 /// Encodes a member as etcd stores it.
-fn attributes(member: &Member) -> (u64, String) {
+fn attributes(member: &Member) -> String {
     let mut attributes = json!({
         "id": member.id,
         "peerURLs": member.peer_urls,
@@ -114,5 +107,5 @@ fn attributes(member: &Member) -> (u64, String) {
     if !member.client_urls.is_empty() {
         attributes["clientURLs"] = member.client_urls.clone().into();
     }
-    (member.id, attributes.to_string())
+    attributes.to_string()
 }

@@ -176,7 +176,7 @@ impl PreparedMember {
         gauges::register(&metrics, &node, wal.clone(), config);
         if config.scrub_rate > 0 {
             let (scrub, handle) = Scrub::new(
-                node.engine().clone(),
+                node.reader().clone(),
                 wal,
                 metrics,
                 clock,

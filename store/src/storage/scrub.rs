@@ -4,11 +4,13 @@
 //! corruption the node stops, because its responses could be wrong and it needs another copy. Blocks and files that are
 //! cached in memory are not verified. Table filters and properties are verified only when they are used, and data under
 //! a range tombstone only when a compaction reads it.
+//!
+//! Each pass also checks that every leased key has its lease.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_state::StateEngine;
+use holdfast_state::Reader;
 use holdfast_state::engine::VerifyPosition;
 use holdfast_state::wal::{Wal, WalPosition};
 use parking_lot::{Condvar, Mutex};
@@ -49,7 +51,7 @@ enum Position {
 /// The scrub worker.
 pub(crate) struct Scrub {
     supervisor: Supervisor,
-    engine: Arc<dyn StateEngine>,
+    reader: Reader,
     wal: Wal,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
@@ -64,7 +66,7 @@ pub(crate) struct Scrub {
 impl Scrub {
     /// Returns a worker that starts immediately, and the [`ScrubHandle`] that stops it.
     pub(crate) fn new(
-        engine: Arc<dyn StateEngine>,
+        reader: Reader,
         wal: Wal,
         metrics: Arc<Metrics>,
         clock: Arc<dyn Clock>,
@@ -73,7 +75,7 @@ impl Scrub {
     ) -> (Self, ScrubHandle) {
         let handle = ScrubHandle::default();
         let scrub = Self {
-            engine,
+            reader,
             metrics,
             supervisor,
             wal,
@@ -90,11 +92,14 @@ impl Scrub {
     fn verify_chunk(&mut self) -> Result<(u64, bool), String> {
         Ok(match &self.position {
             Position::Engine(from) => {
-                let verified = self.engine.verify(from, CHUNK_BYTES as u64);
+                let verified = self.reader.engine().verify(from, CHUNK_BYTES as u64);
                 let verified = verified.map_err(|error| error_chain(&error))?;
                 self.position = match verified.next {
                     Some(next) => Position::Engine(next),
-                    None => Position::Wal(WalPosition::default()),
+                    None => {
+                        self.check_leases()?;
+                        Position::Wal(WalPosition::default())
+                    }
                 };
                 (verified.bytes, false)
             }
@@ -108,6 +113,20 @@ impl Scrub {
                 (verified.bytes, verified.next.is_none())
             }
         })
+    }
+
+    /// Only logs an error: all members have the same keys, so stopping would take the whole cluster down.
+    fn check_leases(&self) -> Result<(), String> {
+        let keys = self.reader.count_keys_with_missing_lease();
+        let keys = keys.map_err(|error| error_chain(&error))?;
+        if keys > 0 {
+            tracing::error!(
+                keys,
+                "some keys never expire, because their lease does not exist; delete them, or save a snapshot and \
+                 restore it, which grants the missing leases"
+            );
+        }
+        Ok(())
     }
 
     fn is_due(&self) -> bool {

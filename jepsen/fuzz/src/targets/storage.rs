@@ -239,9 +239,8 @@ fn snapshot_of(reader: &Reader) -> usize {
     let options = export::Options {
         storage_version: "3.7.0".to_owned(),
         cluster_version: "3.7.0".to_owned(),
-        members: vec![(0xab, "{}".to_owned()), (0xcd, "{}".to_owned())],
-        learners: vec![0xcd],
-        removed: vec![0xef],
+        initial_members: holdfast_state::Members::default(),
+        encode_member: |_| "{}".to_owned(),
         sort_bytes: 500,
     };
     let temporary = tempfile::tempfile().unwrap();

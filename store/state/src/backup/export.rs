@@ -2,8 +2,9 @@
 //!
 //! At or below the compacted revision each key keeps only its latest version, or none if that is an earlier deletion;
 //! above it, all versions. We store versions by key and etcd by revision, so they go through an external sort with
-//! bounded memory. Nothing is locked: one engine scan sees one consistent state, despite concurrent writes and
-//! compactions.
+//! bounded memory. Nothing is locked: one engine scan sees one consistent state. The first scan copies column family
+//! `meta`, which has the revision together with the leases, members, users and alarms. The second reads the versions
+//! up to that revision, which never change.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,7 +12,7 @@ use std::io::{self, Seek, Write};
 use std::sync::Arc;
 
 use holdfast_proto::command::Lease;
-use holdfast_proto::etcd::etcdserverpb::{AlarmMember, AlarmType};
+use holdfast_proto::etcd::etcdserverpb::{AlarmMember, AlarmType, Member};
 use prost::Message as _;
 
 use super::bolt::BoltError;
@@ -23,8 +24,10 @@ use super::{
 };
 use crate::auth::Auth;
 use crate::cluster::alarms::Alarms;
-use crate::engine::{StateEngine, Step};
-use crate::mvcc::reader::{Reader, View};
+use crate::cluster::members::Members;
+use crate::engine::memory::MemoryEngine;
+use crate::engine::{Batch, StateEngine, Step, meta};
+use crate::mvcc::reader::Reader;
 use crate::schema;
 use crate::schema::{ColumnFamily, Op};
 use crate::types::entry::LogId;
@@ -41,12 +44,10 @@ pub struct Options {
     pub storage_version: String,
     /// The cluster version.
     pub cluster_version: String,
-    /// The members: ids and etcd's JSON of their attributes.
-    pub members: Vec<(u64, String)>,
-    /// The ids of the learners.
-    pub learners: Vec<u64>,
-    /// The ids of removed members.
-    pub removed: Vec<u64>,
+    /// The members to list while the member table is empty.
+    pub initial_members: Members,
+    /// Encodes a member as etcd's JSON.
+    pub encode_member: fn(&Member) -> String,
     /// Memory for sorting.
     pub sort_bytes: usize,
 }
@@ -91,17 +92,18 @@ pub fn export<W: Write + Seek>(
     check_cancelled: &mut CancelCheck<'_>,
 ) -> Result<(W, ExportStats), ExportError> {
     let (state, sorter) = loop {
-        let state = State::from_view(&reader.view());
+        let state = State::read(reader.engine())?;
         let sorter = Sorter::new(temporary, options.sort_bytes);
         if let Some(sorter) = collect_versions(reader, &state, sorter, check_cancelled)? {
             break (state, sorter);
         }
+        check_cancelled().map_err(ExportError::Cancelled)?;
     };
     let mut writer = Writer::new(out, PAGE_SIZE)?;
     for bucket in BUCKETS.into_iter().filter(|&bucket| bucket != KEY) {
         writer.begin_bucket(bucket.as_bytes())?;
         if bucket == LEASE {
-            put_verbatim(&*state.engine, bucket, &mut writer, check_cancelled)?;
+            put_verbatim(&state.meta, bucket, &mut writer, check_cancelled)?;
         }
         for (key, value) in generated_items(&state, options, bucket) {
             writer.put(&key, &value)?;
@@ -127,27 +129,43 @@ pub fn export<W: Write + Seek>(
     Ok((out, exported))
 }
 
-/// The parts of a view that matter here. The view itself is not held: it would keep old versions from being freed.
+/// Everything except the versions, as of one applied entry.
 struct State {
     revision: i64,
     compact_revision: i64,
     applied: Option<LogId>,
-    alarms: Arc<Alarms>,
-    auth: Arc<Auth>,
-    /// The engine of the view: the state machine may switch to another database meanwhile.
+    alarms: Alarms,
+    auth: Auth,
+    members: Members,
+    /// The copy of column family `meta`.
+    meta: MemoryEngine,
+    /// The engine that it was copied from: the state machine may switch to another database meanwhile.
     engine: Arc<dyn StateEngine>,
 }
 
 impl State {
-    fn from_view(view: &View) -> Self {
-        Self {
-            revision: view.revision,
-            compact_revision: view.compact_revision,
-            applied: view.applied,
-            alarms: view.alarms.clone(),
-            auth: view.auth.clone(),
-            engine: view.engine.clone(),
-        }
+    fn read(engine: Arc<dyn StateEngine>) -> Result<Self, StoreError> {
+        let (copy, mut batch) = (MemoryEngine::new(), Batch::default());
+        engine.scan_uncached(ColumnFamily::Meta, &[], None, &mut |key, value, _| {
+            batch.put(
+                ColumnFamily::Meta,
+                |out| out.extend_from_slice(key),
+                |out| out.extend_from_slice(value),
+            );
+            Step::Next
+        })?;
+        copy.write(&batch)?;
+        let state = meta::current(&copy)?;
+        Ok(Self {
+            revision: state.as_ref().map_or(1, |state| state.revision),
+            compact_revision: state.as_ref().map_or(-1, |state| state.compact_revision),
+            applied: state.map(|state| state.applied),
+            alarms: meta::alarms(&copy)?,
+            auth: Auth::read(&copy)?,
+            members: meta::members(&copy)?,
+            meta: copy,
+            engine,
+        })
     }
 }
 
@@ -165,12 +183,12 @@ fn collect_versions<'f>(
         key: Vec::new(),
         is_key_done: false,
     };
-    let (mut visited, mut is_stale, mut failure) = (0_u64, false, None);
+    let is_compacted = || reader.view().compact_revision > state.compact_revision;
+    let (mut visited, mut failure) = (0_u64, None);
     state
         .engine
         .scan_uncached(ColumnFamily::Kv, &[], None, &mut |key, value, _| {
-            is_stale = visited == 0 && reader.view().compact_revision != state.compact_revision;
-            if is_stale {
+            if visited == 0 && is_compacted() {
                 return Step::Stop;
             }
             let mut step = || {
@@ -191,7 +209,7 @@ fn collect_versions<'f>(
         })?;
     match failure {
         Some(failure) => Err(failure),
-        None => Ok((!is_stale).then_some(sorter)),
+        None => Ok((visited > 0 || !is_compacted()).then_some(sorter)),
     }
 }
 
@@ -296,6 +314,10 @@ fn generated_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<V
     let mut put = |key: &str, value: &[u8]| {
         items.insert(key.as_bytes().to_vec(), value.to_vec());
     };
+    let members = match state.members.is_empty() {
+        true => &options.initial_members,
+        false => &state.members,
+    };
     match bucket {
         META => {
             if let Some(applied) = state.applied.filter(|applied| applied.index > 0) {
@@ -309,12 +331,11 @@ fn generated_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<V
                 put(FINISHED_COMPACTION, &revision);
             }
             put(STORAGE_VERSION, options.storage_version.as_bytes());
-            let (learners, voters): (Vec<_>, Vec<_>) = options
-                .members
-                .iter()
-                .map(|(id, _)| *id)
-                .partition(|id| options.learners.contains(id));
-            let list = |ids: Vec<u64>| Vec::from_iter(ids.iter().map(u64::to_string)).join(",");
+            let (learners, voters): (Vec<_>, Vec<_>) =
+                members.iter().partition(|member| member.is_learner);
+            let list = |members: Vec<&Member>| {
+                Vec::from_iter(members.iter().map(|member| member.id.to_string())).join(",")
+            };
             let learners = match learners.is_empty() {
                 true => String::new(),
                 false => format!(r#""learners":[{}],"#, list(learners)),
@@ -325,12 +346,13 @@ fn generated_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<V
         }
         "cluster" => put("clusterVersion", options.cluster_version.as_bytes()),
         "members" => {
-            for (id, attributes) in &options.members {
-                put(&format!("{id:x}"), attributes.as_bytes());
+            for member in members.iter() {
+                let attributes = (options.encode_member)(member);
+                put(&format!("{:x}", member.id), attributes.as_bytes());
             }
         }
         "members_removed" => {
-            for id in &options.removed {
+            for id in members.removed() {
                 put(&format!("{id:x}"), b"removed");
             }
         }
@@ -339,7 +361,6 @@ fn generated_items(state: &State, options: &Options, bucket: &str) -> BTreeMap<V
                 items.insert(AlarmMember::encode_to_vec(&alarm), Vec::new());
             }
         }
-        // All three come from one view, so that they are consistent.
         "auth" | "authRoles" | "authUsers" => {
             for item in state.auth.items() {
                 let (item_bucket, key) = item.name();

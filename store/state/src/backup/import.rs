@@ -20,16 +20,21 @@ use super::{
 use crate::auth::Auth;
 use crate::cluster::members::Members;
 use crate::engine::{Batch, StateEngine, Step};
+use crate::lease::Leases;
 use crate::schema;
 use crate::schema::{ColumnFamily, Op};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::feature_level;
+use crate::types::lease_ttl::LeaseTtl;
 use crate::types::record::{Fields, Record, VersionMeta};
 use crate::types::snapshot_meta::StoredMembership;
 
 /// A batch is written when it has this many bytes.
 const MAX_BATCH_BYTES: usize = 4 << 20;
+
+/// The TTL in seconds of a lease that the file lacks. It is etcd's default minimum, and the same on every member.
+pub const MISSING_LEASE_TTL: i64 = 2;
 
 /// The metadata of an etcd database, read before the import.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +58,8 @@ pub struct ImportStats {
     pub versions: u64,
     /// Bytes of these versions.
     pub bytes: u64,
+    /// The number of leases that had keys but were not in the file, and were granted again.
+    pub missing_leases: u64,
 }
 
 /// The Raft log position and members that the imported state starts with.
@@ -181,6 +188,7 @@ pub fn import(
     import.write()?;
     // Users and roles that cannot be read would keep the node from starting.
     Auth::read(engine)?;
+    import.grant_missing_leases()?;
     let Import {
         imported, batch, ..
     } = &mut import;
@@ -358,6 +366,36 @@ impl Import<'_> {
             );
         }
         Ok(())
+    }
+
+    /// Grants the missing leases of live keys, which would otherwise never expire.
+    fn grant_missing_leases(&mut self) -> Result<(), StoreError> {
+        let leases = Leases::read(self.engine)?;
+        let lease_ttl = LeaseTtl {
+            ttl: MISSING_LEASE_TTL,
+            ..LeaseTtl::default()
+        };
+        let (mut scratch, mut result) = (Vec::new(), Ok(()));
+        self.engine
+            .scan_uncached(ColumnFamily::Index, &[], None, &mut |key, stored, _| {
+                result = schema::decode_index_entry(&mut scratch, key, stored).map(|entry| {
+                    let id = entry.meta().lease;
+                    if id != 0 && leases.grant(id, lease_ttl) {
+                        self.imported.missing_leases += 1;
+                        self.batch.put(
+                            ColumnFamily::Meta,
+                            |out| schema::put_lease_key(out, id),
+                            |out| schema::put_lease(out, id, lease_ttl),
+                        );
+                    }
+                });
+                if result.is_ok() {
+                    Step::Next
+                } else {
+                    Step::Stop
+                }
+            })?;
+        result
     }
 
     /// Writes the batch if it is large; returns whether it was.

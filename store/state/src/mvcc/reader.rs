@@ -18,7 +18,7 @@ use super::pagination_views::EditCounts;
 use super::pagination_views::RetainedStats;
 use super::pagination_views::RetainedViews;
 use super::pins::{Pin, Pins};
-use super::range::{RangeResult, RangeTotals, Source};
+use super::range::{Interval, RangeResult, RangeTotals, Source};
 use super::read_txn::read_txn;
 use super::response_budget::ResponseBudget;
 use super::two_phase_range::SelectedKeys;
@@ -30,6 +30,7 @@ use crate::cluster::members::Members;
 use crate::cluster::term_history::TermHistory;
 use crate::engine::StateEngine;
 use crate::lease::Leases;
+use crate::schema::{self, ColumnFamily};
 use crate::types::entry::LogId;
 use crate::types::error::StoreError;
 use crate::types::record::Record;
@@ -487,6 +488,33 @@ impl Reader {
             return self.hash_all(&latest, should_continue);
         }
         hash::all(&*view.engine, view, view.compact_revision, should_continue)
+    }
+
+    /// Counts the live keys whose lease does not exist, and which therefore never expire. Visits all keys.
+    pub fn count_keys_with_missing_lease(&self) -> Result<u64, StoreError> {
+        let (view, mut count) = (self.view(), 0);
+        for entry in view.index.range(&Interval {
+            start: &[],
+            end: None,
+        }) {
+            let id = entry.meta().lease;
+            if id == 0 || self.leases.lease_ttl(id).is_some() {
+                continue;
+            }
+            // The lease may have been revoked since the view. The same batch has then deleted the key.
+            let mut lease_key = Vec::new();
+            schema::put_lease_key(&mut lease_key, id);
+            if !view
+                .engine
+                .get(ColumnFamily::Meta, &lease_key, &mut |_| {})?
+            {
+                let latest = history::version_at(&*view.engine, entry.key(), i64::MAX)?;
+                count += u64::from(
+                    latest.is_some_and(|latest| latest.mod_revision() == entry.mod_revision()),
+                );
+            }
+        }
+        Ok(count)
     }
 
     /// The engine of the latest view. Do not keep it: see [`Reader::engine_handle`].

@@ -4,16 +4,23 @@ use std::io::Cursor;
 use std::sync::Arc;
 
 use holdfast_proto::command::command::Op;
-use holdfast_proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_proto::command::member_change::{Change, Remove};
 use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
+    LeaseGrantRequest, LeaseRevokeRequest, Member, PutRequest, RangeRequest,
+};
 use holdfast_state::backup::bolt::read::Database;
 use holdfast_state::backup::bolt::write::Writer;
 use holdfast_state::backup::export::{ExportError, ExportStats};
 use holdfast_state::backup::import::{ImportError, ImportStats, InitialState};
 use holdfast_state::backup::{export, import, status};
+use holdfast_state::engine::Batch;
 use holdfast_state::engine::memory::MemoryEngine;
+use holdfast_state::schema::ColumnFamily;
 use holdfast_state::types::feature_level;
-use holdfast_state::{LogId, Options, Reader, StateEngine, StateMachine, StoredMembership};
+use holdfast_state::{
+    LogId, Members, Options, Reader, StateEngine, StateMachine, StoredMembership,
+};
 use holdfast_testkit::seed;
 use prost::Message as _;
 use rand::rngs::StdRng;
@@ -28,12 +35,19 @@ use crate::model::Model;
 const ETCD_SNAPSHOT: &[u8] = include_bytes!("../files/etcd-3.7.3.snapshot");
 
 fn options(sort_bytes: usize) -> export::Options {
+    let mut initial_members = Members::from_iter([0xab, 0xcd, 0xef].map(|id| Member {
+        id,
+        is_learner: id == 0xcd,
+        ..Member::default()
+    }));
+    initial_members
+        .apply(&Change::Remove(Remove { id: 0xef }))
+        .unwrap();
     export::Options {
         storage_version: "3.7.0".to_owned(),
         cluster_version: "3.7.0".to_owned(),
-        members: vec![(0xab, r#"{"id":171}"#.to_owned()), (0xcd, "{}".to_owned())],
-        learners: vec![0xcd],
-        removed: vec![0xef],
+        initial_members,
+        encode_member: |_| "{}".to_owned(),
         sort_bytes,
     }
 }
@@ -419,4 +433,65 @@ fn an_import_rejects_invalid_files_and_an_export_can_be_cancelled() {
         &mut || Err("no more".to_owned()),
     );
     assert!(matches!(cancelled, Err(ExportError::Cancelled(text)) if text == "no more"));
+}
+
+fn grant(id: i64) -> Op {
+    Op::LeaseGrant(LeaseGrantRequest { id, ttl: 60 })
+}
+
+/// Opens a store whose only key is attached to lease 1.
+fn with_lock(engine: Arc<dyn StateEngine>) -> StateMachine {
+    let mut machine = StateMachine::open(engine, Options::default()).unwrap();
+    let lock = PutRequest {
+        lease: 1,
+        ..put("lock", "")
+    };
+    apply(&mut machine, vec![grant(1), Op::Put(lock)]);
+    machine
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn an_export_has_the_leases_of_its_revision() {
+    use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
+    let dir = tempfile::tempdir().unwrap();
+    let engine = RocksEngine::open(&dir.path().join("db"), &RocksOptions::default()).unwrap();
+    let mut machine = with_lock(Arc::new(engine));
+    let reader = machine.reader();
+    let (before, _) = exported(&reader, 1000);
+    let mut write = || {
+        apply(
+            &mut machine,
+            vec![Op::LeaseRevoke(LeaseRevokeRequest { id: 1 }), grant(2)],
+        );
+        Ok(())
+    };
+    let (out, temporary) = (Cursor::new(Vec::new()), tempfile::tempfile().unwrap());
+    let (during, _) = export::export(&reader, out, &temporary, &options(1000), &mut write).unwrap();
+    assert_eq!(reader.leases().lease_ttl(1), None);
+    assert!(during.into_inner() == before);
+}
+
+#[test]
+fn a_missing_lease_is_detected_and_an_import_grants_it() {
+    let engine = Arc::new(MemoryEngine::new());
+    with_lock(engine.clone());
+    let mut batch = Batch::default();
+    batch.delete(ColumnFamily::Meta, |out| {
+        out.extend_from_slice(b"etcd/lease/\0\0\0\0\0\0\0\x01")
+    });
+    engine.write(&batch).unwrap();
+    let reader = StateMachine::open(engine, Options::default())
+        .unwrap()
+        .reader();
+    assert_eq!(reader.count_keys_with_missing_lease().unwrap(), 1);
+
+    let (mut machine, stats) = imported(&exported(&reader, 1000).0, None).unwrap();
+    assert_eq!(stats.missing_leases, 1);
+    assert_eq!(machine.reader().count_keys_with_missing_lease().unwrap(), 0);
+    apply(
+        &mut machine,
+        vec![Op::LeaseRevoke(LeaseRevokeRequest { id: 1 })],
+    );
+    assert_eq!(machine.reader().view().index.len(), 0);
 }
