@@ -23,6 +23,7 @@ read-confirmed-by-minority  simulation $cluster was observed before its invocati
 read-locally          simulation $cluster was observed before its invocation
 read-before-apply     simulation $cluster was observed before its invocation
 renewal-unconfirmed   simulation multi_node::paused_leader_confirms_leadership renewed lease .* until
+voters-changed-without-majority  simulation multi_node::replacing_a_member has cost the quorum
 revision-skipped      watch      $watch   events are missing
 events-repeated       watch      $watch   were duplicated
 overflow-lost         watch      $watch   events are missing|before all events were delivered

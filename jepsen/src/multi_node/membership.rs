@@ -6,6 +6,7 @@
 //! - a removed member only stops itself when the others no longer need it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_proto::command::member_change::{Add, Bootstrap, Change, Remove};
@@ -56,6 +57,46 @@ pub fn run(plan: Plan) -> Result<Report, Violation> {
     world.end(recovery)
 }
 
+/// Adds an unreachable member to three, crashes one of those, and removes another. At every stage the live members are
+/// a quorum of some configuration, so they must accept writes.
+pub fn replace(plan: Plan) -> Result<Report, Violation> {
+    let mut world = World::new(plan, Some(3));
+    world.purges_log = true;
+    world.heal()?;
+    world.recover()?;
+    let members = world.ids.iter().map(|&id| member(id)).collect();
+    world.change(&Change::Bootstrap(Bootstrap { members }))?;
+    world.add_member()?;
+    let new = world.ids[3];
+    let links = Vec::from_iter(world.ids[..3].iter().flat_map(|&id| [(id, new), (new, id)]));
+    world.cut(&links);
+
+    let dead = world.rng.random_range(0..3);
+    let removed = (dead + world.rng.random_range(1..3)) % 3;
+    let survivor = 3 - dead - removed;
+    world.crash(dead, CrashKind::PowerLoss)?;
+    // The leader may or may not have noticed the crash.
+    let pause = 1 << world.rng.random_range(0..13);
+    world.run_for(Duration::from_millis(pause))?;
+    world.remove_member(removed)?;
+    if world.rng.random_bool(0.5) {
+        let restarted = [survivor, removed][world.rng.random_range(0..2)];
+        world.crash(restarted, CrashKind::Kill)?;
+        world.start(restarted);
+    }
+    world.run_for(CALL_TIMEOUT)?;
+    world.expect_write(survivor)?;
+
+    for (from, to) in links {
+        world.network.heal(from, to);
+    }
+    world.wait_for_removed_members()?;
+    world.expect_write(survivor)?;
+    world.heal()?;
+    let recovery = world.recover()?;
+    world.end(recovery)
+}
+
 fn member(id: u64) -> Member {
     Member {
         id,
@@ -77,6 +118,19 @@ impl World {
     fn remaining(&self) -> Vec<usize> {
         let stays = |host: &usize| self.hosts[*host].role == Role::Member;
         (0..self.hosts.len()).filter(stays).collect()
+    }
+
+    fn expect_write(&mut self, host: usize) -> Result<(), Violation> {
+        let deadline = self.simulation.now() + CHANGE_TIMEOUT;
+        let (written, mut is_probing) = (Arc::new(AtomicUsize::new(0)), false);
+        while written.load(Ordering::Relaxed) == 0 {
+            is_probing = is_probing || self.probe(host, &written);
+            self.step()?;
+            if self.simulation.now() > deadline {
+                return violation("a membership change has cost the quorum".to_owned());
+            }
+        }
+        Ok(())
     }
 
     fn add_member(&mut self) -> Result<(), Violation> {

@@ -124,6 +124,11 @@ fn members_are_added_and_removed_under_faults() {
     }
 }
 
+#[test]
+fn replacing_a_member_keeps_the_quorum() {
+    run_seeds("replacing_a_member", membership::replace);
+}
+
 /// A 50 ms delay between all members slows a healthy cluster down, but must have no other effect.
 fn run_with_slow_network(time: Duration) {
     let plan = Plan {

@@ -350,6 +350,48 @@ async fn removed_member_can_be_killed_as_soon_as_its_removal_is_acknowledged() {
     cluster.put(survivor, "key", "value").await;
 }
 
+/// Kills one follower, and removes the other before the leader notices. Returns the cluster and both followers.
+async fn remove_needed_voter(cluster: Cluster, error: &str) -> (Cluster, usize, usize) {
+    let mut cluster = cluster.started();
+    let leader = cluster.leader();
+    let (dead, removed) = ((leader + 1) % 3, (leader + 2) % 3);
+    let id = cluster.status(removed).await.member_id;
+    // The replacement never catches up.
+    let url = format!(
+        "--peer-urls=http://127.0.0.1:{}",
+        holdfast_testkit::free_port()
+    );
+    retry_etcdctl(
+        &cluster.node(leader).endpoint,
+        &["member", "add", "d", &url],
+    );
+    let mut members = ClusterClient::new(cluster.client(leader).await.channel());
+    cluster.kill(dead);
+    let status = members
+        .member_remove(MemberRemoveRequest { id })
+        .await
+        .unwrap_err();
+    cluster.put(leader, "key", "value").await;
+    assert!(status.message().contains(error), "{status}");
+    (cluster, dead, removed)
+}
+
+#[tokio::test]
+async fn removal_of_a_needed_voter_is_rejected() {
+    remove_needed_voter(Cluster::new(3), "unhealthy").await;
+}
+
+#[tokio::test]
+async fn removal_of_a_needed_voter_is_postponed_without_the_strict_check() {
+    let cluster = Cluster::new(3).flag("--strict-reconfig-check=false");
+    let (mut cluster, dead, removed) = remove_needed_voter(cluster, "timed out").await;
+    cluster.restart(dead);
+    cluster
+        .node(removed)
+        .wait_for_log("this member was removed from the cluster");
+    cluster.put(dead, "key", "other").await;
+}
+
 /// While the cluster grows and shrinks under load, no write may be lost, duplicated, or differ between members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {

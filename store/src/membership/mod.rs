@@ -4,15 +4,23 @@
 
 mod reconfigure;
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use holdfast_net::url::check_peer;
+use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::{Add, Change, Promote, Remove, Update};
-use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, Member};
 use holdfast_state::CommandResponse;
 
 use self::reconfigure::ClusterState;
 use crate::bootstrap::{MemberHandle, ids};
+use crate::raft::has_live_majority;
 use crate::raft::node::RequestContext;
 use crate::types::NodeError;
+
+/// How often a removal polls the progress of the remaining voters.
+const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -78,6 +86,7 @@ pub async fn remove(
 ) -> Result<Vec<Member>, MembershipError> {
     if handle.config.is_reconfig_strict {
         check(handle, |state| reconfigure::check_remove(state, id)).await?;
+        check_remaining_voters(handle, ctx, id).await?;
     }
     propose(handle, ctx, Change::Remove(Remove { id })).await
 }
@@ -138,6 +147,53 @@ async fn check(
             "rejected a membership change"
         );
     })
+}
+
+/// Rejects a removal that the leader would have to postpone: a majority of the remaining voters must acknowledge a new
+/// entry. Being connected is not enough, because a member may be far behind, or may have died a moment ago.
+async fn check_remaining_voters(
+    handle: &MemberHandle,
+    ctx: &RequestContext,
+    id: u64,
+) -> Result<(), MembershipError> {
+    let node = &handle.node;
+    if !node.voters().contains(&id) {
+        return Ok(());
+    }
+    // Listing the alarms changes nothing, and is accepted even on a full disk.
+    node.propose(ctx, Op::Alarm(AlarmRequest::default()))
+        .await?;
+    let index = node.status().applied_index;
+    let deadline = node.now() + handle.config.election_timeout;
+    loop {
+        let cluster = node.leader_view().await?;
+        let live = cluster
+            .peers
+            .iter()
+            .filter(|peer| peer.matched_index >= index);
+        let live: BTreeSet<u64> = live.map(|peer| peer.id).chain([cluster.leader]).collect();
+        // The leader promotes the live voters of the member table first.
+        let voters = &node.voters() | &live;
+        let members = node.reader().view().members.clone();
+        let remaining = members.voters().map(|member| member.id);
+        let remaining = remaining
+            .filter(|other| *other != id && voters.contains(other))
+            .collect();
+        if has_live_majority(&remaining, &live) {
+            return Ok(());
+        }
+        if node.now() >= deadline {
+            tracing::warn!(
+                member = format!("{id:x}"),
+                remaining = format!("{remaining:x?}"),
+                live = format!("{live:x?}"),
+                "rejected a removal that would cost the quorum; remove the members that are down first, or wait \
+                 until new members have caught up"
+            );
+            return Err(MembershipError::Unhealthy);
+        }
+        tokio::time::sleep(PROBE_INTERVAL).await;
+    }
 }
 
 async fn propose(

@@ -293,6 +293,19 @@ impl Core {
         self.applied.lock().clone()
     }
 
+    /// Returns the voters of the applied Raft configuration.
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        let applied = self.applied.lock();
+        applied
+            .1
+            .membership
+            .voters
+            .iter()
+            .flatten()
+            .copied()
+            .collect()
+    }
+
     pub(crate) fn applied_id(&self) -> Option<LogId> {
         self.applied.lock().0
     }

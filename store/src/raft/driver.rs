@@ -282,16 +282,8 @@ impl<R: AsyncRuntime> Driver<R> {
         self.update_learner_flag(&members);
         // Until Raft has removed this member, its vote may be needed to commit that removal.
         let local = self.core.member_id;
-        let is_dropped = || {
-            let is_leader_silent = self.core.time_since_leader_contact() > self.leader_timeout;
-            !self.core.is_leader()
-                && membership::can_stop_after_removal::<R>(
-                    &self.raft,
-                    &self.core,
-                    &members,
-                    is_leader_silent,
-                )
-        };
+        let is_dropped =
+            || !self.core.is_leader() && !membership::is_voter::<R>(&self.raft, &self.core, local);
         let now = self.core.clock.now();
         if members.is_removed(local)
             && is_dropped()
@@ -378,8 +370,8 @@ impl<R: AsyncRuntime> Control for Driver<R> {
     }
 
     fn wait_until_demoted(&self, id: u64, until: Duration) -> BoxFuture<Result<(), NodeError>> {
-        let core = self.core.clone();
-        Box::pin(async move { membership::wait_until_demoted::<R>(&core, id, until).await })
+        let (raft, core) = (self.raft.clone(), self.core.clone());
+        Box::pin(async move { membership::wait_until_demoted::<R>(&raft, &core, id, until).await })
     }
 
     fn move_leader(&self, to: u64) -> BoxFuture<Result<(), TransferLeaderError>> {

@@ -191,7 +191,7 @@ impl<R: AsyncRuntime> LocalMember for LocalPeer<R> {
         if !view.members.is_removed(member) {
             return MembershipStatus::Current;
         }
-        if membership::is_needed_for_quorum::<R>(&self.raft, &self.core, member, &view.members) {
+        if membership::is_voter::<R>(&self.raft, &self.core, member) {
             return MembershipStatus::NeededForQuorum;
         }
         match self.wal.vote() {

@@ -1,18 +1,20 @@
 //! Reconciles the Raft configuration with the member table, one step at a time, on the leader.
 //!
-//! The table specifies the desired voters. A new voter starts as a learner and is promoted once it has nearly caught
-//! up, so a member that was added but never started does not endanger the quorum. A removed member is demoted
-//! immediately, and keeps receiving entries until it has learned of its removal.
+//! The table specifies the desired voters. A new set of voters takes effect as soon as it is appended, and only a
+//! majority of it can undo that. So the voters change only if that majority has just passed a [`Probe`]. Until then a
+//! new voter stays a learner, and a removed one keeps voting. See "Membership changes" in `docs/design-notes.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_state::Members;
+use holdfast_state::wal::Wal;
+use holdfast_state::{Entry, Members, Payload, member_changes, mutant};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::impls::EmptyNode;
-use openraft::{AsyncRuntime, ChangeMembers, ServerState};
+use openraft::{AsyncRuntime, ChangeMembers, Instant as _, ServerState};
 
+use super::leadership::{best_transferee, transfer, transfer_before_stop};
 use super::{Core, RaftOf};
 use crate::types::NodeError;
 
@@ -21,9 +23,6 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How often a pending removal polls the Raft configuration.
 const DEMOTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A learner is promoted once it lags by at most this many entries.
-const MAX_PROMOTION_LAG: u64 = 100;
 
 /// How long replication to a removed member continues, so that it learns of its removal.
 const REMOVAL_GRACE_PERIOD: Duration = Duration::from_secs(2);
@@ -40,6 +39,34 @@ struct RaftConfig {
     last_index: u64,
 }
 
+/// Finds the members that are alive and caught up. A member passes by responding to a message that was sent after the
+/// probe began, and by having every entry that was applied by then.
+struct Probe<R: AsyncRuntime> {
+    began: R::Instant,
+    index: u64,
+    /// The term and the version of the member table for which the result is valid.
+    scope: (u64, u64),
+}
+
+impl<R: AsyncRuntime> Probe<R> {
+    /// Returns the members that have passed so far, including the leader.
+    fn passed(&self, raft: &RaftOf<R>, config: &RaftConfig) -> BTreeSet<u64> {
+        let receiver = raft.metrics();
+        let metrics = receiver.borrow_watched();
+        let passed = metrics.heartbeat.iter().flatten().filter(|(id, sent)| {
+            sent.is_some_and(|sent| *sent >= self.began)
+                && config.matched.get(id) >= Some(&self.index)
+        });
+        passed.map(|(&id, _)| id).chain([metrics.id]).collect()
+    }
+}
+
+/// Returns whether the live members are a majority of `voters`.
+pub(crate) fn has_live_majority(voters: &BTreeSet<u64>, live: &BTreeSet<u64>) -> bool {
+    2 * voters.intersection(live).count() > voters.len()
+        || mutant::is_enabled("voters-changed-without-majority")
+}
+
 /// One step towards the configuration that the member table specifies.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
@@ -50,8 +77,13 @@ enum Step {
     Remove(u64),
 }
 
-/// Returns the next configuration change.
-fn next_step(members: &Members, current_config: &RaftConfig, local_id: u64) -> Step {
+/// Returns the next configuration change that the `live` members can commit.
+fn next_step(
+    members: &Members,
+    current_config: &RaftConfig,
+    live: &BTreeSet<u64>,
+    local_id: u64,
+) -> Step {
     // The member table has not been bootstrapped yet.
     if members.is_empty() {
         return Step::Nothing;
@@ -62,32 +94,36 @@ fn next_step(members: &Members, current_config: &RaftConfig, local_id: u64) -> S
     {
         return Step::AddLearner(new.id);
     }
-    let is_caught_up = |id: &u64| {
-        let matched = current_config.matched.get(id).copied();
-        matched.is_some_and(|matched| matched + MAX_PROMOTION_LAG >= current_config.last_index)
-    };
+    let voters = &current_config.voters;
     let new: BTreeSet<u64> = members
         .voters()
         .map(|member| member.id)
-        .filter(|id| !current_config.voters.contains(id) && is_caught_up(id))
+        .filter(|id| !voters.contains(id) && live.contains(id))
         .collect();
-    if !new.is_empty() {
+    if !new.is_empty() && has_live_majority(&(voters | &new), live) {
         return Step::Promote(new);
     }
     // The leader never removes itself. The next leader does that.
     let is_removed = |id: &&u64| members.is_removed(**id) && **id != local_id;
-    if let Some(&id) = current_config.voters.iter().find(is_removed) {
+    let is_dispensable = |id: &&u64| has_live_majority(&(voters - &[**id].into()), live);
+    if let Some(&id) = voters.iter().filter(is_removed).find(is_dispensable) {
         return Step::Demote(id);
     }
-    match current_config.members.iter().find(is_removed) {
+    match current_config.members.difference(voters).find(is_removed) {
         // A removed leader transfers leadership first.
         Some(&id) if !members.is_removed(local_id) => Step::Remove(id),
         _ => Step::Nothing,
     }
 }
 
-/// Reconciles the configuration until the node stops.
-pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
+/// Reconciles the configuration until the node stops. A probe is repeated after `probe_timeout`.
+pub(super) async fn run<R: AsyncRuntime>(
+    raft: RaftOf<R>,
+    core: Arc<Core>,
+    wal: Wal,
+    probe_timeout: Duration,
+) {
+    let mut probe: Option<Probe<R>> = None;
     let mut pending_removals = BTreeMap::new();
     while !core.is_stopping() {
         R::sleep(RECONCILE_INTERVAL).await;
@@ -104,17 +140,38 @@ pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
         };
         if !current_config.members.contains(&core.member_id) {
             // This member was elected before its own removal was committed. It may no longer change the configuration.
-            super::leadership::transfer_before_stop::<R>(&raft, &core).await;
+            transfer_before_stop::<R>(&raft, &core).await;
             continue;
         }
-        let members = core.reader.view().members.clone();
-        let changed = match next_step(&members, &current_config, core.member_id) {
+        let (members, applied) = {
+            let view = core.reader.view();
+            (view.members.clone(), view.applied.map_or(0, |id| id.index))
+        };
+        let scope = (core.term(), members.version());
+        probe.take_if(|probe| probe.scope != scope || probe.began.elapsed() > probe_timeout);
+        let probe = probe.get_or_insert_with(|| Probe {
+            began: R::Instant::now(),
+            index: applied,
+            scope,
+        });
+        let live = probe.passed(&raft, &current_config);
+        let changed = match next_step(&members, &current_config, &live, core.member_id) {
             Step::Nothing => {
-                if members.is_removed(core.member_id) && current_config.voters.len() > 1 {
-                    super::leadership::transfer_before_stop::<R>(&raft, &core).await;
+                let is_eligible = |id| live.contains(&id) && !members.is_removed(id);
+                if members.is_removed(core.member_id)
+                    && let Some(to) = best_transferee::<R>(&raft, &core, is_eligible)
+                {
+                    tracing::info!(
+                        to = format!("{to:x}"),
+                        "transferring leadership, because this member was removed"
+                    );
+                    // After a failure, a later iteration tries again.
+                    let _ = transfer::<R>(&raft, &core, to).await;
                 }
                 continue;
             }
+            // A learner whose removal is already in the log may stop at any moment.
+            Step::Promote(_) if has_member_changes_after(&wal, &core, applied) => continue,
             Step::AddLearner(id) => {
                 tracing::info!(
                     member = format!("{id:x}"),
@@ -168,6 +225,22 @@ pub(super) async fn run<R: AsyncRuntime>(raft: RaftOf<R>, core: Arc<Core>) {
     }
 }
 
+/// Returns whether the entries after `applied` may change the member table.
+fn has_member_changes_after(wal: &Wal, core: &Core, applied: u64) -> bool {
+    let has_none = |entry: &Entry| match &entry.payload {
+        Payload::Commands(encoded) => {
+            member_changes(entry.id.index, encoded, core.max_feature_level)
+                .is_ok_and(|changes| changes.is_empty())
+        }
+        Payload::Blank | Payload::Membership(_) => true,
+    };
+    let unapplied = applied + 1..wal.range().end;
+    !unapplied.is_empty()
+        && !wal
+            .entries(unapplied, usize::MAX)
+            .is_ok_and(|entries| entries.iter().all(has_none))
+}
+
 /// Returns whether this member is the leader of an applied joint configuration, which means that the leader that
 /// started the change is gone.
 fn is_stuck_in_joint_config<R: AsyncRuntime>(raft: &RaftOf<R>) -> bool {
@@ -180,84 +253,21 @@ fn is_stuck_in_joint_config<R: AsyncRuntime>(raft: &RaftOf<R>) -> bool {
             <= metrics.last_applied.as_ref().map(|id| id.index)
 }
 
-/// Returns the voter sets that may decide an election: those of the applied configuration, and those of the latest one,
+/// Returns whether a member's vote may be needed: it is a voter in the applied configuration, or in the latest one,
 /// which may still be truncated.
-fn voter_sets<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core) -> Vec<BTreeSet<u64>> {
-    let mut sets = {
-        let receiver = raft.metrics();
-        let metrics = receiver.borrow_watched();
-        metrics
-            .membership_config
-            .membership()
-            .get_joint_config()
-            .clone()
-    };
-    let applied = core.applied().1.membership.voters;
-    sets.extend(applied.iter().map(|set| set.iter().copied().collect()));
-    sets
+pub(super) fn is_voter<R: AsyncRuntime>(raft: &RaftOf<R>, core: &Core, id: u64) -> bool {
+    let latest = raft.metrics().borrow_watched().membership_config.clone();
+    latest.voter_ids().any(|voter| voter == id) || core.voters().contains(&id)
 }
 
-/// Returns whether this removed member can stop. It can if it is no longer a voter, or if it has lost contact with the
-/// leader and the remaining voters are a quorum of every set that it may still belong to.
-pub(super) fn can_stop_after_removal<R: AsyncRuntime>(
-    raft: &RaftOf<R>,
-    core: &Core,
-    members: &Members,
-    is_leader_silent: bool,
-) -> bool {
-    let is_removed = |id| members.is_removed(id);
-    is_dispensable(
-        &voter_sets(raft, core),
-        core.member_id,
-        is_removed,
-        is_leader_silent,
-    )
-}
-
-fn is_dispensable(
-    sets: &[BTreeSet<u64>],
-    local_id: u64,
-    is_removed: impl Fn(u64) -> bool,
-    is_leader_silent: bool,
-) -> bool {
-    let mut own_sets = sets.iter().filter(|set| set.contains(&local_id));
-    own_sets.all(|set| is_leader_silent && has_remaining_quorum(set, &is_removed))
-}
-
-fn has_remaining_quorum(voters: &BTreeSet<u64>, is_removed: impl Fn(u64) -> bool) -> bool {
-    2 * voters.iter().filter(|id| !is_removed(**id)).count() > voters.len()
-}
-
-/// Returns whether a removed member is still a voter, and the remaining voters cannot form a quorum without removed
-/// members.
-pub(super) fn is_needed_for_quorum<R: AsyncRuntime>(
-    raft: &RaftOf<R>,
-    core: &Core,
-    id: u64,
-    members: &Members,
-) -> bool {
-    !is_dispensable(
-        &voter_sets(raft, core),
-        id,
-        |id| members.is_removed(id),
-        true,
-    )
-}
-
-/// Waits until this member has applied a configuration in which the removed member is not a voter.
+/// Waits until a removed member is no longer a voter.
 pub(super) async fn wait_until_demoted<R: AsyncRuntime>(
+    raft: &RaftOf<R>,
     core: &Core,
     id: u64,
     until: Duration,
 ) -> Result<(), NodeError> {
-    while core
-        .applied()
-        .1
-        .membership
-        .voters
-        .iter()
-        .any(|set| set.contains(&id))
-    {
+    while is_voter(raft, core, id) {
         if core.is_stopping() {
             return Err(NodeError::Stopped);
         }
@@ -295,6 +305,7 @@ fn current_config<R: AsyncRuntime>(raft: &RaftOf<R>) -> Option<RaftConfig> {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_proto::command::member_change::{Change, Remove};
     use holdfast_proto::etcd::etcdserverpb::Member;
 
     use super::*;
@@ -310,65 +321,46 @@ mod tests {
         voters.chain(learners).map(member).collect()
     }
 
-    fn raft(voters: &[u64], learners: &[u64], matched: &[(u64, u64)]) -> RaftConfig {
-        RaftConfig {
+    /// Returns the next step of leader 1.
+    fn step(members: &Members, voters: &[u64], learners: &[u64], live: &[u64]) -> Step {
+        let config = RaftConfig {
             voters: voters.iter().copied().collect(),
             members: voters.iter().chain(learners).copied().collect(),
-            matched: matched.iter().copied().collect(),
-            last_index: 1_000,
-        }
+            matched: BTreeMap::new(),
+            last_index: 0,
+        };
+        next_step(members, &config, &live.iter().copied().collect(), 1)
     }
 
     #[test]
-    fn each_step_brings_the_raft_membership_closer_to_the_member_table() {
-        let step =
-            |members: &Members, current_config: &RaftConfig| next_step(members, current_config, 1);
+    fn a_new_voter_is_a_learner_until_it_has_caught_up() {
+        assert_eq!(step(&Members::default(), &[1], &[], &[1]), Step::Nothing);
+        let two = table(&[1, 2], &[]);
+        assert_eq!(step(&two, &[1], &[], &[1]), Step::AddLearner(2));
+        assert_eq!(step(&two, &[1], &[2], &[1]), Step::Nothing);
+        assert_eq!(step(&two, &[1], &[2], &[1, 2]), Step::Promote([2].into()));
+        assert_eq!(step(&table(&[1], &[2]), &[1], &[2], &[1, 2]), Step::Nothing);
         assert_eq!(
-            step(&Members::default(), &raft(&[1], &[], &[])),
-            Step::Nothing
-        );
-        assert_eq!(
-            step(&table(&[1, 2], &[]), &raft(&[1], &[], &[])),
-            Step::AddLearner(2)
-        );
-        let slow = raft(&[1], &[2], &[(2, 10)]);
-        assert_eq!(step(&table(&[1, 2], &[]), &slow), Step::Nothing);
-        let caught_up = raft(&[1], &[2], &[(2, 950)]);
-        assert_eq!(
-            step(&table(&[1, 2], &[]), &caught_up),
-            Step::Promote([2].into())
-        );
-        assert_eq!(step(&table(&[1], &[2]), &caught_up), Step::Nothing);
-        let both = raft(&[1, 2], &[3], &[(2, 1_000)]);
-        assert_eq!(
-            step(&table(&[1, 2], &[]), &both),
+            step(&two, &[1, 2], &[3], &[1, 2]),
             Step::Nothing,
             "it was not removed"
-        );
-        assert_eq!(
-            step(&table(&[2], &[]), &raft(&[1, 2], &[], &[])),
-            Step::Nothing
         );
     }
 
     #[test]
     fn a_removed_member_stays_while_its_vote_is_needed() {
-        let set = |ids: &[u64]| ids.iter().copied().collect::<BTreeSet<u64>>();
-        let dispensable = |sets: &[&[u64]], staying: &[u64], is_leader_silent| {
-            let sets: Vec<_> = sets.iter().map(|ids| set(ids)).collect();
-            is_dispensable(&sets, 1, |id| !staying.contains(&id), is_leader_silent)
-        };
-        assert!(dispensable(&[&[2]], &[2], false), "raft has dropped it");
-        assert!(!dispensable(&[&[1, 2, 3]], &[2, 3], false));
-        assert!(dispensable(&[&[1, 2, 3]], &[2, 3], true), "two of three");
-        assert!(!dispensable(&[&[1, 2]], &[2], true), "one of two");
-        assert!(
-            !dispensable(&[&[2], &[1, 2]], &[2], true),
-            "the latest configuration may still be truncated"
+        let mut members = table(&[1, 2, 3, 4], &[]);
+        members.apply(&Change::Remove(Remove { id: 2 })).unwrap();
+        assert_eq!(step(&members, &[1, 2, 3], &[4], &[1, 2]), Step::Nothing);
+        let live = [1, 2, 4];
+        assert_eq!(
+            step(&members, &[1, 2, 3], &[4], &live),
+            Step::Promote([4].into())
         );
-        assert!(
-            !dispensable(&[&[1, 2, 3]], &[3], true),
-            "one of the others was removed, too"
-        );
+        assert_eq!(step(&members, &[1, 2, 3, 4], &[], &live), Step::Demote(2));
+        assert_eq!(step(&members, &[1, 3, 4], &[2], &live), Step::Remove(2));
+
+        members.apply(&Change::Remove(Remove { id: 3 })).unwrap();
+        assert_eq!(step(&members, &[1, 2, 3], &[4], &[1, 2]), Step::Demote(3));
     }
 }

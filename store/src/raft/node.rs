@@ -3,6 +3,7 @@
 //! A [`Node`] is cheap to clone and not generic. The runtime (tokio or the simulation) and the engine (RocksDB or
 //! memory) are chosen at startup.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::Arc;
@@ -472,6 +473,11 @@ impl Node {
     /// Returns whether this member is a learner, which does not vote and serves few requests.
     pub fn is_learner(&self) -> bool {
         self.inner.core.is_learner()
+    }
+
+    /// Returns the voters of the applied Raft configuration, which lags behind the member table.
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        self.inner.core.voters()
     }
 
     /// Transfers leadership to another voter, and waits until it is the leader.

@@ -312,7 +312,12 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
     spawn::<R>(
         &core,
         "the membership task",
-        membership::run::<R>(raft.clone(), core.clone()),
+        membership::run::<R>(
+            raft.clone(),
+            core.clone(),
+            driver.wal.clone(),
+            leader_timeout,
+        ),
     );
     spawn::<R>(
         &core,

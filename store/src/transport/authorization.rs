@@ -2,8 +2,7 @@
 //!
 //! A removed member keeps its certificate, so it is rejected by its ID, on every RPC and on every message of an open
 //! stream. There are two exceptions, and both have ended by the time `member remove` is acknowledged: it may finish a
-//! term in which it is the leader, and it may participate in Raft while the remaining voters cannot form a quorum
-//! without it.
+//! term in which it is the leader, and it may participate in Raft while it is still a voter.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use super::{Peer, PeerError, RequestStream, ResponseStream};
 pub enum MembershipStatus {
     /// It was not removed.
     Current,
-    /// It was removed, but its vote is needed to commit the configuration change.
+    /// It was removed, but its vote may be needed to commit the configuration change.
     NeededForQuorum,
     /// It was removed, but is still this member's leader in the given term.
     Leading(u64),
