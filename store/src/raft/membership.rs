@@ -148,7 +148,11 @@ pub(super) async fn run<R: AsyncRuntime>(
             (view.members.clone(), view.applied.map_or(0, |id| id.index))
         };
         let scope = (core.term(), members.version());
-        probe.take_if(|probe| probe.scope != scope || probe.began.elapsed() > probe_timeout);
+        if probe.take_if(|probe| probe.scope != scope).is_some() {
+            // This only speeds the probe up. The heartbeat is sent once this task yields.
+            let _ = raft.trigger().heartbeat().await;
+        }
+        probe.take_if(|probe| probe.began.elapsed() > probe_timeout);
         let probe = probe.get_or_insert_with(|| Probe {
             began: R::Instant::now(),
             index: applied,

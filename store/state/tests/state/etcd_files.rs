@@ -323,15 +323,10 @@ fn an_import_finishes_a_compaction_that_etcd_had_scheduled() {
         history.unwrap().unwrap();
         let versions = |engine: &dyn StateEngine| {
             let mut count = 0;
-            let counted = engine.scan(
-                holdfast_state::schema::ColumnFamily::Kv,
-                &[],
-                None,
-                &mut |_, _, _| {
-                    count += 1;
-                    holdfast_state::engine::Step::Next
-                },
-            );
+            let counted = engine.scan(ColumnFamily::Kv, &[], None, &mut |_, _, _| {
+                count += 1;
+                holdfast_state::engine::Step::Next
+            });
             counted.unwrap();
             count
         };
