@@ -374,3 +374,20 @@ fn a_long_lock_queue_is_scanned_outside_the_connection_threads() {
     call(&node.endpoint, "kv/deleterange", &others);
     assert_eq!(last.join().unwrap()["key"], base64("l/1"));
 }
+
+#[test]
+fn a_proclaim_without_a_key_is_rejected_and_the_node_restarts() {
+    let (dir, node) = start();
+    let request = json!({"leader": {"name": base64("a")}, "value": base64("1")});
+    let response = post(
+        &node.endpoint,
+        "/v3/election/proclaim",
+        &request.to_string(),
+    );
+    assert!(
+        response.body.contains("key is not provided"),
+        "{response:?}"
+    );
+    node.kill();
+    put(&Node::start(&dir.path().join("data")).endpoint, "a", 0);
+}

@@ -1,9 +1,10 @@
 //! The log under several threads, on a real directory.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use holdfast_state::fs::{RealFs, WalFs, observed};
+use holdfast_state::fs::{MemoryFs, RealFs, WalFile, WalFs, observed};
 use holdfast_state::wal::{Wal, WalOptions};
 
 use crate::common::{all, entries, expect_ok, id, options};
@@ -96,4 +97,53 @@ fn an_observer_sees_the_syncs_that_writes_wait_for() {
     wal.append(entries(1, 2..4, 10), expect_ok());
     worker.run_once();
     assert_eq!(count.load(Ordering::Relaxed), opened + 1);
+}
+
+/// Panics when the preallocator's thread creates a file.
+struct PanickingFs(MemoryFs);
+
+impl WalFs for PanickingFs {
+    fn create(&self, name: &str) -> io::Result<Arc<dyn WalFile>> {
+        assert_ne!(std::thread::current().name(), Some("wal-prealloc"));
+        self.0.create(name)
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.0.list()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn WalFile>> {
+        self.0.open(name)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.0.remove(name)
+    }
+
+    fn sync_dir(&self) -> io::Result<()> {
+        self.0.sync_dir()
+    }
+
+    fn describe(&self, name: &str) -> String {
+        self.0.describe(name)
+    }
+}
+
+#[test]
+fn a_panic_of_the_preallocator_fails_the_log() {
+    let fs = Arc::new(PanickingFs(MemoryFs::default()));
+    let (wal, worker, _) = Wal::open(fs, options(64 << 10)).unwrap();
+    let thread = std::thread::spawn(move || worker.run());
+    let failure = holdfast_testkit::eventually("the failure", || {
+        let next = wal.range().end;
+        wal.append(entries(1, next..next + 1, 10_000), Box::new(drop));
+        wal.failure()
+    });
+    assert!(failure.to_string().contains("panicked"), "{failure}");
+    wal.close();
+    thread.join().unwrap();
 }
