@@ -45,7 +45,6 @@ pub mod raft {
     pub use crate::raft::NodeOptions;
     pub use crate::raft::StartError;
     pub use crate::raft::defragment;
-    pub use crate::raft::monitor_quorum;
     pub use crate::raft::node;
     pub use crate::raft::start;
     pub use crate::raft::startup_check;

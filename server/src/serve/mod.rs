@@ -33,7 +33,6 @@ use holdfast_store::internal::auth::registry_guard::{self, Enforcement};
 use holdfast_store::internal::bootstrap::{
     PreparedMember, RunningMember, StartError as MemberError, bind,
 };
-use holdfast_store::internal::raft::monitor_quorum;
 use holdfast_store::internal::raft::node::Node;
 use holdfast_store::internal::runtime::rlimit::{self, OpenFiles};
 use holdfast_store::internal::storage::data_dir::DataDirError;
@@ -266,11 +265,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         stop_rx,
     );
     let shards = Shards::start(config.client_shards)?;
-    shards.handles()[0].spawn(monitor_quorum(
-        node.clone(),
-        config.store.election_timeout,
-        config.store.request_timeout,
-    ));
+    member.monitor_quorum();
     shards.handles()[0].spawn(restarting("certificate monitor", move || {
         certificates::monitor_expiry(tls_configs.clone())
     }));

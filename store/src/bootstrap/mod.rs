@@ -259,6 +259,19 @@ impl RunningMember {
         self.peer_tls.as_ref()
     }
 
+    /// Starts the task that keeps [`Node::cut_off`] up to date.
+    pub fn monitor_quorum(&self) {
+        let MemberHandle { node, config, .. } = &self.handle;
+        let monitor = raft::monitor_quorum(
+            node.clone(),
+            config.election_timeout,
+            config.request_timeout,
+        );
+        if let Some(thread) = &self.raft_thread {
+            thread.spawn_task("the quorum monitor", monitor);
+        }
+    }
+
     /// Transfers leadership, fails pending requests, flushes the state and joins all threads. This blocks.
     pub fn stop(&mut self) {
         let Some(raft_thread) = self.raft_thread.take() else {

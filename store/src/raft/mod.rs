@@ -66,7 +66,7 @@ pub(crate) use core::Core;
 
 pub use error::StartError;
 pub(crate) use membership::has_live_majority;
-pub use quorum_monitor::monitor_quorum;
+pub(crate) use quorum_monitor::monitor_quorum;
 pub use start::{BootstrapMode, NodeOptions, start};
 pub(crate) use state_machine::StateMachineAdapter;
 pub(crate) use thread::RaftThread;

@@ -456,7 +456,7 @@ impl Node {
     }
 
     /// Returns whether this member has been unable to follow the cluster for longer than an election takes. Always
-    /// false unless [`monitor_quorum`](super::monitor_quorum) runs.
+    /// false unless [`monitor_quorum`](crate::bootstrap::RunningMember::monitor_quorum) runs.
     pub fn is_cut_off(&self) -> bool {
         *self.inner.cut_off.borrow()
     }

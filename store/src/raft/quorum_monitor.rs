@@ -14,7 +14,11 @@ use crate::types::NodeError;
 const MAX_FAILED_PROBES: u32 = 2;
 
 /// Keeps [`Node::cut_off`] up to date until the node stops.
-pub async fn monitor_quorum(node: Node, election_timeout: Duration, request_timeout: Duration) {
+pub(crate) async fn monitor_quorum(
+    node: Node,
+    election_timeout: Duration,
+    request_timeout: Duration,
+) {
     let mut failures: u32 = 0;
     loop {
         if failures == 0 {

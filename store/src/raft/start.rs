@@ -143,12 +143,12 @@ pub async fn start<R: AsyncRuntime>(options: NodeOptions) -> Result<Node, StartE
 }
 
 /// Spawns a task that must run until the node stops.
-fn spawn<R: AsyncRuntime>(
-    core: &Core,
+pub(super) fn spawn<R: AsyncRuntime>(
+    supervisor: &Supervisor,
     name: &'static str,
     task: impl Future<Output = ()> + Send + 'static,
 ) {
-    let supervisor = core.supervisor.clone();
+    let supervisor = supervisor.clone();
     drop(R::spawn(async move {
         task.await;
         supervisor.ended(name);
@@ -276,9 +276,10 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         leader_lost: Mutex::default(),
         transfer_at: Mutex::default(),
     });
+    let supervisor = core.supervisor.clone();
     let (transport, leader_timeout) = (options.transport, driver.leader_timeout);
     spawn::<R>(
-        &core,
+        &supervisor,
         "the proposer",
         proposer::run::<R>(
             raft.clone(),
@@ -288,9 +289,13 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
             leader_timeout,
         ),
     );
-    spawn::<R>(&core, "the read index task", read_index.run(leader_timeout));
     spawn::<R>(
-        &core,
+        &supervisor,
+        "the read index task",
+        read_index.run(leader_timeout),
+    );
+    spawn::<R>(
+        &supervisor,
         "the handshake task",
         handshake::run::<R>(
             raft.clone(),
@@ -300,17 +305,17 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         ),
     );
     spawn::<R>(
-        &core,
+        &supervisor,
         "the keep-alive task",
         lease::run::<R>(core.clone(), transport),
     );
     spawn::<R>(
-        &core,
+        &supervisor,
         "the lease expiry task",
         lease::run_expiry::<R>(core.clone()),
     );
     spawn::<R>(
-        &core,
+        &supervisor,
         "the membership task",
         membership::run::<R>(
             raft.clone(),
@@ -320,12 +325,12 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
         ),
     );
     spawn::<R>(
-        &core,
+        &supervisor,
         "the raft metrics task",
         follow_metrics(driver.clone()),
     );
     spawn::<R>(
-        &core,
+        &supervisor,
         "the maintenance task",
         run_maintenance(driver.clone()),
     );
@@ -342,11 +347,11 @@ pub(super) async fn start_cancellable<R: AsyncRuntime>(
             transport: driver.transport.clone(),
             node: node.clone(),
         };
-        spawn::<R>(&driver.core, "the corruption check", checker.run(interval));
+        spawn::<R>(&supervisor, "the corruption check", checker.run(interval));
     }
     if let Some(retention) = options.auto_compaction {
         spawn::<R>(
-            &driver.core,
+            &supervisor,
             "automatic compaction",
             super::auto_compaction::run(node.clone(), retention),
         );

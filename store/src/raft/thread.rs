@@ -12,7 +12,7 @@ use tokio::runtime::{self, Handle};
 
 use super::error::StartError;
 use super::node::Node;
-use super::start::{NodeOptions, start_cancellable};
+use super::start::{NodeOptions, spawn, start_cancellable};
 use super::supervised_runtime::SupervisedRuntime;
 use crate::runtime::{Phase, Supervisor, WorkerExecutor};
 
@@ -103,6 +103,16 @@ impl RaftThread {
     /// Returns a handle to the runtime.
     pub(crate) fn runtime(&self) -> &Handle {
         &self.runtime
+    }
+
+    /// Spawns a task that must run until the node stops.
+    pub(crate) fn spawn_task(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let _entered = self.runtime.enter();
+        spawn::<SupervisedRuntime>(&self.supervisor, name, task);
     }
 
     /// Shuts the node down unless it has failed, and blocks until this thread and all workers have ended.
