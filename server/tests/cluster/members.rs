@@ -392,6 +392,22 @@ async fn removal_of_a_needed_voter_is_postponed_without_the_strict_check() {
     cluster.put(dead, "key", "other").await;
 }
 
+#[tokio::test]
+async fn a_removed_voter_is_still_reachable_after_a_restart() {
+    let cluster = Cluster::new(3).flag("--strict-reconfig-check=false");
+    let (mut cluster, dead, removed) = remove_needed_voter(cluster, "timed out").await;
+    let survivor = 3 - dead - removed;
+    cluster.kill(survivor);
+    // Like those of a member that started alone, its flags name no peer.
+    let alone = format!(
+        "--initial-cluster={}={}",
+        NAMES[survivor], cluster.peers[survivor]
+    );
+    cluster.flags[survivor].push(alone);
+    cluster.restart(survivor);
+    cluster.put(survivor, "key", "other").await;
+}
+
 /// While the cluster grows and shrinks under load, no write may be lost, duplicated, or differ between members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {

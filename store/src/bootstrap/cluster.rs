@@ -192,7 +192,17 @@ pub(super) fn peers(
         // that ID.
         BootstrapMode::Join
     };
+    let progress = PeerProgressStore::open(storage.files.clone());
+    let progress = progress.map_err(|source| DataDirError::Io {
+        path: storage.files.describe(peer_progress::FILE).into(),
+        source,
+    })?;
+    if config.is_joining && members.iter().any(|member| member.id == member_id) {
+        // One of them may be removed before this member receives its first member table.
+        progress.record_urls(members.iter(), member_id);
+    }
     let addresses = Arc::new(PeerAddresses::new(members));
+    addresses.restore(progress.urls());
     let client_config = PeerClientConfig {
         cluster_id,
         member_id,
@@ -211,11 +221,6 @@ pub(super) fn peers(
         metrics.clone(),
     ));
     let timeout = config.election_timeout;
-    let progress = PeerProgressStore::open(storage.files.clone());
-    let progress = progress.map_err(|source| DataDirError::Io {
-        path: storage.files.describe(peer_progress::FILE).into(),
-        source,
-    })?;
     let boot_ids = storage.boot_ids.clone();
     let handshaker = Handshaker::new(member_id, boot_ids, Arc::new(progress), &inbound);
     let handshaker = Arc::new(handshaker);

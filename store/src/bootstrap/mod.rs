@@ -452,6 +452,7 @@ fn start_node(
     exec.start("hub", Box::new(hub_worker));
     exec.start("catch-up", Box::new(catch_up));
 
+    let peer_progress = peers.handshaker.peer_progress().clone();
     let options = raft::NodeOptions {
         cluster_id,
         member_id,
@@ -464,6 +465,7 @@ fn start_node(
         on_members: Box::new(move |members| {
             // The table of an old cluster is empty, in which case the configured initial members apply.
             if !members.is_empty() {
+                peer_progress.record_urls(members.iter(), member_id);
                 peers.addresses.set(members.list(), members.removed());
             }
         }),

@@ -9,12 +9,15 @@
 //! - the latest entry that it acknowledged, and the term of the leader at that time.
 //!
 //! Boot IDs and votes are persisted before they are acted on. [`crate::transport::handshake`] performs the comparison.
+//!
+//! The record also holds the peer's URLs, because the member table drops them while its vote may still be needed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_proto::peer::{LogId, PeerProgress};
 use holdfast_state::fs::{BLOCK, WalFs};
 use parking_lot::Mutex;
@@ -51,6 +54,9 @@ struct ProgressRecord {
     /// because versions that predate feature levels reject unknown fields.
     #[serde(skip)]
     level: (u64, u32),
+    /// Its last known peer URLs. Older versions ignore them, so the checksum must not cover them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    urls: Vec<String>,
 }
 
 impl ProgressRecord {
@@ -92,7 +98,9 @@ struct ProgressFile {
 }
 
 fn compute_checksum(members: &BTreeMap<String, ProgressRecord>) -> io::Result<String> {
-    let text = serde_json::to_vec(members)?;
+    let mut members = members.clone();
+    members.values_mut().for_each(|record| record.urls.clear());
+    let text = serde_json::to_vec(&members)?;
     Ok(format!("{:08x}", crc32c::crc32c(&text)))
 }
 
@@ -121,7 +129,7 @@ pub struct PeerProgressStore {
     peers: Mutex<BTreeMap<u64, ProgressRecord>>,
     /// Incremented on each change.
     version: AtomicU64,
-    /// The version of the latest change to a boot ID or a vote, which must be on disk before it is acted on.
+    /// The version of the latest change to a boot ID, a vote or a URL, which must be on disk before it is acted on.
     required: AtomicU64,
     /// The version that is on disk.
     saved: AtomicU64,
@@ -235,6 +243,22 @@ impl PeerProgressStore {
         self.change(member, |progress| progress.term = progress.term.max(term));
     }
 
+    /// Records the URLs of all members but the local one. They are on disk before the next handshake completes.
+    pub(crate) fn record_urls<'a>(&self, members: impl Iterator<Item = &'a Member>, local_id: u64) {
+        for peer in members.filter(|member| member.id != local_id) {
+            self.change(peer.id, |record| record.urls.clone_from(&peer.peer_urls));
+        }
+    }
+
+    /// Returns the recorded URLs of each peer that has any.
+    pub(crate) fn urls(&self) -> BTreeMap<u64, Vec<String>> {
+        let peers = self.peers.lock();
+        let known = peers.iter().filter(|(_, record)| !record.urls.is_empty());
+        known
+            .map(|(&id, record)| (id, record.urls.clone()))
+            .collect()
+    }
+
     /// Drops the records of removed members, which never return.
     pub fn remove_members(&self, is_removed: impl Fn(u64) -> bool) {
         let mut peers = self.peers.lock();
@@ -252,7 +276,9 @@ impl PeerProgressStore {
         change(progress);
         if *progress != before {
             let version = self.version.fetch_add(1, Ordering::AcqRel) + 1;
-            if (&progress.boot_ids, progress.term) != (&before.boot_ids, before.term) {
+            if (&progress.boot_ids, progress.term, &progress.urls)
+                != (&before.boot_ids, before.term, &before.urls)
+            {
                 self.required.store(version, Ordering::Release);
             }
         }
@@ -270,7 +296,7 @@ impl PeerProgressStore {
         }
     }
 
-    /// Waits until all recorded boot IDs and votes are on disk.
+    /// Waits until all recorded boot IDs, votes and URLs are on disk.
     ///
     /// Acknowledgements change with every write. Waiting for them would make each new connection, including that for a
     /// new leader's heartbeats, wait for the disk.

@@ -13,7 +13,7 @@ const MAX_DISCOVERED: usize = 1000;
 pub(crate) struct PeerAddresses {
     members: RwLock<BTreeMap<u64, Member>>,
     removed: RwLock<BTreeSet<u64>>,
-    /// Peer URLs learned from other members, which the local member table may not have yet.
+    /// Peer URLs learned from other members or before a restart, which the local member table may lack.
     discovered: RwLock<BTreeMap<u64, Vec<String>>>,
 }
 
@@ -25,6 +25,16 @@ impl PeerAddresses {
         addresses.set(members.clone(), []);
         addresses.add_discovered(members);
         addresses
+    }
+
+    /// Adds the URLs that were known before a restart. They are newer than the bootstrap flags.
+    pub(crate) fn restore(&self, urls: BTreeMap<u64, Vec<String>>) {
+        for member in self.members.write().values_mut() {
+            if let Some(urls) = urls.get(&member.id) {
+                member.peer_urls.clone_from(urls);
+            }
+        }
+        self.discovered.write().extend(urls);
     }
 
     /// Records peer URLs learned from other members.
