@@ -408,6 +408,21 @@ async fn a_removed_voter_is_still_reachable_after_a_restart() {
     cluster.put(survivor, "key", "other").await;
 }
 
+#[test]
+fn a_voter_is_promoted_with_a_short_election_timeout() {
+    let mut cluster = Cluster::new(2);
+    cluster.flags[0].extend([
+        format!("--initial-cluster=a={}", cluster.peers[0]),
+        "--election-timeout=50".to_owned(),
+        "--heartbeat-interval=10".to_owned(),
+    ]);
+    cluster.restart(0);
+    let url = format!("--peer-urls={}", cluster.peers[1]);
+    retry_etcdctl(&cluster.node(0).endpoint, &["member", "add", "b", &url]);
+    let _joining = cluster.launch_with_wrapper(&[], 1, &["--initial-cluster-state=existing"]);
+    cluster.node(0).wait_for_log("promoting a new member");
+}
+
 /// While the cluster grows and shrinks under load, no write may be lost, duplicated, or differ between members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn no_write_is_lost_while_a_single_member_cluster_grows_and_shrinks() {

@@ -21,6 +21,9 @@ use crate::types::NodeError;
 /// How often the member table is checked.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A probe must last several iterations, or it would be replaced before any response to it is seen.
+const MIN_PROBE_TIMEOUT: Duration = RECONCILE_INTERVAL.saturating_mul(5);
+
 /// How often a pending removal polls the Raft configuration.
 const DEMOTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -152,7 +155,7 @@ pub(super) async fn run<R: AsyncRuntime>(
             // This only speeds the probe up. The heartbeat is sent once this task yields.
             let _ = raft.trigger().heartbeat().await;
         }
-        probe.take_if(|probe| probe.began.elapsed() > probe_timeout);
+        probe.take_if(|probe| probe.began.elapsed() > probe_timeout.max(MIN_PROBE_TIMEOUT));
         let probe = probe.get_or_insert_with(|| Probe {
             began: R::Instant::now(),
             index: applied,
