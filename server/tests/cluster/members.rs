@@ -7,7 +7,8 @@ use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use holdfast_proto::etcd::etcdserverpb::{
-    HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, MemberRemoveRequest, PutRequest,
+    HashKvRequest, LeaseGrantRequest, LeaseKeepAliveRequest, MemberListRequest,
+    MemberRemoveRequest, PutRequest,
 };
 use holdfast_proto::peer::ReadIndexRequest;
 use holdfast_proto::peer::peer_client::PeerClient;
@@ -421,6 +422,33 @@ fn a_voter_is_promoted_with_a_short_election_timeout() {
     retry_etcdctl(&cluster.node(0).endpoint, &["member", "add", "b", &url]);
     let _joining = cluster.launch_with_wrapper(&[], 1, &["--initial-cluster-state=existing"]);
     cluster.node(0).wait_for_log("promoting a new member");
+}
+
+#[tokio::test]
+async fn a_removed_voter_notices_that_it_is_cut_off_from_the_last_member() {
+    let cluster = Cluster::new(3).election_timeout(1000);
+    let mut cluster = cluster.flag("--strict-reconfig-check=false").started();
+    let ids = [
+        cluster.status(0).await.member_id,
+        cluster.status(1).await.member_id,
+    ];
+    cluster.kill(2);
+    cluster.put(0, "key", "value").await;
+    let mut members = ClusterClient::new(cluster.client(0).await.channel());
+    for id in ids {
+        eventually_async("the removal from the member table", async || {
+            let removal = members.member_remove(MemberRemoveRequest { id });
+            // The removal is postponed, so there is no response to wait for.
+            let _ = tokio::time::timeout(Duration::from_millis(500), removal).await;
+            let list = members.member_list(MemberListRequest::default()).await;
+            list.is_ok_and(|list| list.get_ref().members.iter().all(|member| member.id != id))
+        })
+        .await;
+    }
+    cluster.kill(1);
+    cluster
+        .node(0)
+        .wait_for_log("this member has no quorum or cannot apply its log");
 }
 
 /// While the cluster grows and shrinks under load, no write may be lost, duplicated, or differ between members.

@@ -25,7 +25,10 @@ pub(crate) async fn monitor_quorum(
             tokio::time::sleep(election_timeout).await;
         }
         let applied_index = node.status().applied_index;
-        let is_alone = node.reader().view().members.iter().count() == 1;
+        // The voters may include a removed member, and the table one whose promotion is not applied yet.
+        let mut members = node.voters();
+        members.extend(node.reader().view().members.iter().map(|member| member.id));
+        let is_alone = members.into_iter().eq([node.header(0).member_id]);
         let probe = match is_alone {
             true => Ok(()),
             false => {
