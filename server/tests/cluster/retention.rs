@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use holdfast_proto::etcd::etcdserverpb::RangeRequest;
+use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_testkit::raw::{Client, connect};
 use holdfast_testkit::{Cluster, Node, eventually_async, seed};
 use rand::rngs::StdRng;
@@ -64,6 +66,30 @@ async fn only_live_data_exhausts_the_quota() {
     }
     let written = fill(&node.endpoint, CAPACITY..3 * CAPACITY).await;
     assert!((live..CAPACITY).contains(&written), "{written}");
+}
+
+#[tokio::test]
+async fn a_slow_range_stream_gives_way_to_writes() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start_with(data.path(), &[API, QUOTA]);
+    fill(&node.endpoint, 0..CAPACITY / 2).await;
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{}", node.endpoint));
+    let endpoint = endpoint.unwrap().initial_stream_window_size(1 << 16);
+    let mut kv = KvClient::new(endpoint.connect().await.unwrap());
+    let request = RangeRequest {
+        key: "0".into(),
+        range_end: "a".into(),
+        ..RangeRequest::default()
+    };
+    let mut unread = kv.range_stream(request).await.unwrap().into_inner();
+    assert_eq!(fill(&node.endpoint, [0; CAPACITY]).await, CAPACITY);
+    let status = loop {
+        match unread.message().await {
+            Ok(chunk) => assert!(chunk.is_some(), "the stream was not aborted"),
+            Err(status) => break status,
+        }
+    };
+    assert!(status.message().contains("compacted"), "{status}");
 }
 
 #[tokio::test]

@@ -12,12 +12,15 @@ use tokio::time::{sleep, timeout};
 use super::auto_compaction::compact;
 use super::node::Node;
 use super::supervised_runtime::SupervisedRuntime;
-use crate::storage::reclaim::Demand;
+use crate::storage::reclaim::{Demand, Outcome, Reclaim};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the task checks whether running reads have released the compacted history.
 const GC_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How often it checks before the round frees only what no read needs.
+const MAX_GC_POLLS: usize = 100;
 
 /// An upper bound on the size of a change, without its key and value.
 const CHANGE_OVERHEAD_BYTES: usize = 256;
@@ -60,23 +63,54 @@ pub(super) async fn run(node: &Node) {
             revision = target,
             "the database is near its quota, so history is removed early; raise --quota-backend-bytes to keep more"
         );
-        reclaimed = node.reader().view().compact_revision.max(0);
-        while node.wait_for_gc(reclaimed, None).await.is_ok() && node.gc().collected() < reclaimed {
-            sleep(GC_POLL_INTERVAL).await;
-        }
-        let worker = node.clone();
-        let live_bytes = SupervisedRuntime::spawn_blocking(move || {
-            // A failure is logged, and what cannot be freed counts as live.
-            let _ = worker.defragment();
-            let size = worker.write_gate().quota.size();
-            let recent =
-                (target == latest).then(|| bytes_written_after(worker.reader(), reclaimed));
-            Some(size.saturating_sub(recent??))
-        });
-        let live_bytes = live_bytes.await.ok().flatten();
+        let compacted = node.reader().view().compact_revision.max(0);
+        let collected = collect(node, reclaim, compacted).await;
+        let is_pinned = collected < compacted;
+        let outcome = if is_pinned && collected <= reclaimed {
+            Outcome::Pinned
+        } else if !defragment(node).await {
+            // Rejected writes must not start rounds in a tight loop.
+            sleep(POLL_INTERVAL).await;
+            Outcome::NotRewritten
+        } else {
+            reclaimed = collected;
+            if is_pinned {
+                Outcome::Pinned
+            } else if target == latest {
+                Outcome::Reclaimed(live_bytes(node, collected).await)
+            } else {
+                Outcome::Reclaimed(None)
+            }
+        };
         floor = gate.quota.size();
-        reclaim.finish_round(live_bytes);
+        reclaim.finish_round(outcome);
     }
+}
+
+/// Waits for garbage collection, but only briefly for running reads. Returns the revision that it has reached.
+async fn collect(node: &Node, reclaim: &Reclaim, compacted: i64) -> i64 {
+    for _ in 0..MAX_GC_POLLS {
+        if node.wait_for_gc(compacted, None).await.is_err() || node.gc().collected() >= compacted {
+            break;
+        }
+        reclaim.abort_reads_on_demand(compacted);
+        sleep(GC_POLL_INTERVAL).await;
+    }
+    node.gc().collected()
+}
+
+/// Returns whether the database was rewritten. A failure is logged.
+async fn defragment(node: &Node) -> bool {
+    let node = node.clone();
+    let result = SupervisedRuntime::spawn_blocking(move || node.defragment()).await;
+    matches!(result, Ok(Ok(())))
+}
+
+/// Estimates the size of the database without the history after a revision.
+async fn live_bytes(node: &Node, revision: i64) -> Option<u64> {
+    let (size, reader) = (node.write_gate().quota.size(), node.reader().clone());
+    let recent = SupervisedRuntime::spawn_blocking(move || bytes_written_after(&reader, revision));
+    Some(size.saturating_sub(recent.await.ok()??))
 }
 
 /// Estimates the size of the history after a revision. Returns `None` if it cannot be read.

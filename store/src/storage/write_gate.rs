@@ -11,7 +11,7 @@ use holdfast_state::cluster::alarms::cost;
 use super::disk_monitor::{DiskSpace, SpaceLevel};
 use super::fsync_latency::FsyncLatency;
 use super::quota::{Quota, QuotaReservation};
-use super::reclaim::{Demand, Reclaim};
+use super::reclaim::{Demand, Outcome, Reclaim};
 
 /// Checks writes before they are proposed.
 pub struct WriteGate {
@@ -121,12 +121,18 @@ impl WriteGate {
         let is_full = |live_bytes: u64| live_bytes + cost(op) >= limit - limit / 20;
         let mut demand = Demand::Half;
         loop {
-            let live_bytes = reclaim.request(demand).await;
-            match self.check(op, engine, || false) {
-                WriteDecision::OverQuota if !live_bytes.is_some_and(is_full) => {
-                    demand = Demand::All
+            let outcome = reclaim.request(demand).await;
+            match (self.check(op, engine, || false), outcome) {
+                (WriteDecision::OverQuota, Outcome::Pinned) => {}
+                (WriteDecision::OverQuota, Outcome::NotRewritten) => {
+                    return WriteDecision::DiskFull;
                 }
-                decision => return decision,
+                (WriteDecision::OverQuota, Outcome::Reclaimed(live))
+                    if !live.is_some_and(is_full) =>
+                {
+                    demand = Demand::All;
+                }
+                (decision, _) => return decision,
             }
         }
     }
@@ -134,6 +140,7 @@ impl WriteGate {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
     use holdfast_proto::command::MemberChange;
     use holdfast_proto::etcd::etcdserverpb::{
         AlarmRequest, CompactionRequest, DeleteRangeRequest, PutRequest,
@@ -176,6 +183,30 @@ mod tests {
             "the size was not refreshed since"
         );
         assert!(matches!(check(false), WriteDecision::Accepted(_)));
+    }
+
+    #[test]
+    fn history_that_cannot_be_freed_neither_escalates_nor_raises_the_alarm() {
+        let (engine, op) = (MemoryEngine::new(), put(2_000));
+        let write_gate = WriteGate {
+            quota: Quota::new(1_000),
+            reclaim: Some(Reclaim::default()),
+            ..WriteGate::default()
+        };
+        let reclaim = write_gate.reclaim.as_ref().unwrap();
+        let mut write = Box::pin(write_gate.check_after_reclaim(&op, &engine));
+        for outcome in [Outcome::Pinned, Outcome::NotRewritten] {
+            assert!(write.as_mut().now_or_never().is_none());
+            assert!(matches!(
+                reclaim.demand().now_or_never(),
+                Some(Some(Demand::Half))
+            ));
+            reclaim.finish_round(outcome);
+        }
+        assert!(matches!(
+            write.now_or_never(),
+            Some(WriteDecision::DiskFull)
+        ));
     }
 
     #[test]

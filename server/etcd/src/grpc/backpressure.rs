@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -94,26 +94,44 @@ pub(crate) struct IdleTimeout {
 }
 
 struct State {
-    /// `None` after the timeout.
-    chunks: Option<ResponseStream>,
+    /// The rest of the response, or why it was dropped.
+    chunks: Result<ResponseStream, Status>,
+    /// The task that waits for the next chunk, which a dropped stream would never wake.
+    waker: Option<Waker>,
     /// When the last chunk was yielded. `None` while the node is still producing the next one.
     idle_since: Option<Instant>,
 }
 
 impl IdleTimeout {
     /// Gives the client `timeout` to poll for each chunk. If `chunks` holds a reservation from `memory`, the timeout is
-    /// shorter while that budget is contended. Must be called on the connection's runtime.
+    /// shorter while that budget is contended. If `aborted` resolves, the response fails with its status, however fast
+    /// the client reads. Must be called on the connection's runtime.
     pub(crate) fn new(
         chunks: ResponseStream,
         timeout: Duration,
         memory: Option<Arc<MemoryBudget>>,
         peer: SocketAddr,
+        aborted: impl Future<Output = Status> + Send + 'static,
     ) -> Self {
         let state = Arc::new(Mutex::new(State {
-            chunks: Some(chunks),
+            chunks: Ok(chunks),
+            waker: None,
             idle_since: Some(Instant::now()),
         }));
-        let timer = run_timer(Arc::downgrade(&state), timeout, memory, peer);
+        let shared = Arc::downgrade(&state);
+        let timer = async move {
+            let status = tokio::select! {
+                () = wait_until_idle(&shared, timeout, memory, peer) => status::RESPONSE_IDLE_TIMEOUT,
+                status = aborted => status,
+            };
+            if let Some(state) = shared.upgrade() {
+                let mut state = state.lock();
+                state.chunks = Err(status);
+                if let Some(waker) = state.waker.take() {
+                    waker.wake();
+                }
+            }
+        };
         let timer = tokio::spawn(timer).abort_handle();
         Self { state, timer }
     }
@@ -125,9 +143,9 @@ impl Drop for IdleTimeout {
     }
 }
 
-/// Drops the stream once it has been idle for too long.
-async fn run_timer(
-    state: Weak<Mutex<State>>,
+/// Waits until the stream has been idle for too long, or is gone.
+async fn wait_until_idle(
+    state: &Weak<Mutex<State>>,
     timeout: Duration,
     memory: Option<Arc<MemoryBudget>>,
     peer: SocketAddr,
@@ -142,20 +160,13 @@ async fn run_timer(
         let Some(state) = state.upgrade() else {
             return;
         };
-        let abandoned = {
-            let mut state = state.lock();
-            let now = Instant::now();
-            let since = state.idle_since.unwrap_or(now);
-            deadline = since + timeout;
-            if now < deadline && !(is_contended && now >= since + CONTENDED_IDLE_TIMEOUT) {
-                continue;
-            }
-            state.chunks.take()
-        };
-        if abandoned.is_some() {
+        let now = Instant::now();
+        let since = state.lock().idle_since.unwrap_or(now);
+        deadline = since + timeout;
+        if now >= deadline || (is_contended && now >= since + CONTENDED_IDLE_TIMEOUT) {
             tracing::info!(%peer, "a client stopped reading a large response; the rest was dropped");
+            return;
         }
-        return;
     }
 }
 
@@ -164,10 +175,11 @@ impl Stream for IdleTimeout {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let mut state = self.state.lock();
-        let Some(chunks) = &mut state.chunks else {
-            return Poll::Ready(Some(Err(status::RESPONSE_IDLE_TIMEOUT)));
+        let polled = match &mut state.chunks {
+            Ok(chunks) => chunks.as_mut().poll_next(context),
+            Err(status) => return Poll::Ready(Some(Err(status.clone()))),
         };
-        let polled = chunks.as_mut().poll_next(context);
+        state.waker = polled.is_pending().then(|| context.waker().clone());
         state.idle_since = polled.is_ready().then(Instant::now);
         polled
     }
@@ -175,6 +187,8 @@ impl Stream for IdleTimeout {
 
 #[cfg(test)]
 mod tests {
+    use std::future::pending;
+
     use futures_util::StreamExt as _;
     use tonic::Code;
 
@@ -207,7 +221,7 @@ mod tests {
             is_ready,
             _permit: permits.clone().acquire_owned().await.unwrap(),
         };
-        IdleTimeout::new(Box::pin(chunks), TIMEOUT, None, PEER)
+        IdleTimeout::new(Box::pin(chunks), TIMEOUT, None, PEER, pending())
     }
 
     #[tokio::test]
@@ -236,7 +250,13 @@ mod tests {
             _permit: memory.acquire(1, TIMEOUT).await.unwrap(),
         };
         let minute = Duration::from_secs(60);
-        let _unread = IdleTimeout::new(Box::pin(chunks), minute, Some(memory.clone()), PEER);
+        let _unread = IdleTimeout::new(
+            Box::pin(chunks),
+            minute,
+            Some(memory.clone()),
+            PEER,
+            pending(),
+        );
         let permit = memory.acquire(1, minute / 2).await;
         assert!(
             permit.is_ok(),

@@ -124,8 +124,29 @@ async fn large_range(
     });
     let timeout = service.options.response_idle_timeout;
     let memory = Some(service.range_memory.clone());
-    let chunks = IdleTimeout::new(range.into_stream(), timeout, memory, context.peer);
+    let aborted = history_reclaimed(service, &view, &request);
+    let chunks = IdleTimeout::new(range.into_stream(), timeout, memory, context.peer, aborted);
     Ok(Reply::Stream(Box::pin(chunks)))
+}
+
+/// Resolves when writes need the space of the compacted history that a streamed range pins.
+fn history_reclaimed(
+    service: &Service,
+    view: &View,
+    request: &RangeRequest,
+) -> impl Future<Output = Status> + use<> {
+    let node = service.node.clone();
+    let revision = match request.revision {
+        ..=0 => view.revision,
+        revision => revision,
+    };
+    async move {
+        match &node.write_gate().reclaim {
+            Some(reclaim) => reclaim.read_aborted(revision).await,
+            None => std::future::pending().await,
+        }
+        status::COMPACTED
+    }
 }
 
 /// Selects the keys of a large response, and reserves memory from the shared budget for the per-key state and one page
@@ -196,13 +217,14 @@ pub(crate) async fn range_stream(
     }
     let access = Access::Read(&request.key, &request.range_end);
     let view = read_view(service, context, access, request.serializable).await?;
+    let aborted = history_reclaimed(service, &view, &request);
     let stream = RangeStream::start(service, context, view, request).await?;
     // A fully read stream holds no shared resources, so it needs no idle timeout.
     if stream.is_fully_read() {
         return Ok(Reply::Stream(stream.into_stream()));
     }
     let timeout = service.options.response_idle_timeout;
-    let chunks = IdleTimeout::new(stream.into_stream(), timeout, None, context.peer);
+    let chunks = IdleTimeout::new(stream.into_stream(), timeout, None, context.peer, aborted);
     Ok(Reply::Stream(Box::pin(chunks)))
 }
 
