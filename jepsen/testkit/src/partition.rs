@@ -4,24 +4,60 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
 use std::{fs, io};
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
 
+/// Finds the member that opened a connection. A scan of `/proc` is slow, so one serves all connections that exist.
 #[derive(Default)]
-struct Topology {
+struct Sources {
     /// The process ID of each member.
     pids: BTreeMap<usize, u32>,
-    /// The members on one side of the partition.
-    side: Vec<usize>,
+    /// The member of each socket, by its local and remote port.
+    sockets: BTreeMap<[u16; 2], usize>,
+    scanned_at: Option<Instant>,
+}
+
+impl Sources {
+    fn find(&mut self, ports: [u16; 2], accepted_at: Instant) -> Option<usize> {
+        if self.scanned_at <= Some(accepted_at) {
+            self.scan();
+        }
+        self.sockets.get(&ports).copied()
+    }
+
+    fn scan(&mut self) {
+        self.scanned_at = Some(Instant::now());
+        let mut owners = BTreeMap::new();
+        for (&member, pid) in &self.pids {
+            let files = fs::read_dir(format!("/proc/{pid}/fd"))
+                .into_iter()
+                .flatten();
+            let links = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok());
+            owners.extend(links.map(|link| (link.display().to_string(), member)));
+        }
+        let port = |address: &str| u16::from_str_radix(address.split_once(':')?.1, 16).ok();
+        let parse = |line: &str| {
+            let mut fields = line.split_ascii_whitespace();
+            let (local, remote, inode) = (fields.nth(1)?, fields.next()?, fields.nth(6)?);
+            let member = *owners.get(&format!("socket:[{inode}]"))?;
+            Some(([port(local)?, port(remote)?], member))
+        };
+        let table = fs::read_to_string("/proc/net/tcp").unwrap();
+        self.sockets = table.lines().filter_map(parse).collect();
+    }
 }
 
 /// Forwards connections on one thread. Dropping it closes them.
 pub(crate) struct PartitionProxy {
     runtime: Handle,
-    topology: watch::Sender<Topology>,
+    /// The members on one side of the partition.
+    side: watch::Sender<Vec<usize>>,
+    sources: Arc<Mutex<Sources>>,
     _stop: oneshot::Sender<()>,
 }
 
@@ -31,7 +67,8 @@ impl PartitionProxy {
         let (stop, stopped) = oneshot::channel();
         let proxy = Self {
             runtime: runtime.handle().clone(),
-            topology: watch::Sender::default(),
+            side: watch::Sender::default(),
+            sources: Arc::default(),
             _stop: stop,
         };
         std::thread::spawn(move || runtime.block_on(stopped));
@@ -42,25 +79,24 @@ impl PartitionProxy {
     pub(crate) fn forward(&self, address: &str, member: usize, target: SocketAddr) {
         let listener = std::net::TcpListener::bind(address).unwrap();
         listener.set_nonblocking(true).unwrap();
-        let topology = self.topology.subscribe();
+        let (side, sources) = (self.side.subscribe(), self.sources.clone());
         self.runtime.spawn(async move {
             let listener = TcpListener::from_std(listener).unwrap();
             while let Ok((client, _)) = listener.accept().await {
                 // An error closes the connection, and its member opens another.
-                tokio::spawn(relay(client, member, target, topology.clone()));
+                tokio::spawn(relay(client, member, target, side.clone(), sources.clone()));
             }
         });
     }
 
     pub(crate) fn set_pid(&self, member: usize, pid: u32) {
-        self.topology.send_modify(|topology| {
-            topology.pids.insert(member, pid);
-        });
+        self.sources.lock().unwrap().pids.insert(member, pid);
     }
 
     pub(crate) fn partition(&self, side: &[usize]) {
-        self.topology
-            .send_modify(|topology| topology.side = side.to_vec());
+        // Scan first, so that the connections within each side do not wait for it.
+        self.sources.lock().unwrap().scan();
+        self.side.send_replace(side.to_vec());
     }
 }
 
@@ -68,41 +104,26 @@ async fn relay(
     mut client: TcpStream,
     to: usize,
     target: SocketAddr,
-    mut topology: watch::Receiver<Topology>,
+    mut sides: watch::Receiver<Vec<usize>>,
+    sources: Arc<Mutex<Sources>>,
 ) -> io::Result<()> {
+    let ports = [client.peer_addr()?.port(), client.local_addr()?.port()];
+    let accepted_at = Instant::now();
     let mut server = TcpStream::connect(target).await?;
-    let from = source(&client, &topology.borrow().pids).ok_or(io::ErrorKind::NotFound)?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let mut copy = pin!(tokio::io::copy_bidirectional(&mut client, &mut server));
     loop {
-        let side = topology.borrow_and_update().side.clone();
+        let (side, sources) = (sides.borrow_and_update().clone(), sources.clone());
+        let find = move || sources.lock().unwrap().find(ports, accepted_at);
+        let is_connected = side.is_empty() || {
+            let from = tokio::task::spawn_blocking(find).await?;
+            side.contains(&from.ok_or(io::ErrorKind::NotFound)?) == side.contains(&to)
+        };
         tokio::select! {
             biased;
-            changed = topology.changed() => changed.map_err(io::Error::other)?,
-            copied = &mut copy, if side.contains(&from) == side.contains(&to) => return copied.map(drop),
+            changed = sides.changed() => changed.map_err(io::Error::other)?,
+            copied = &mut copy, if is_connected => return copied.map(drop),
         }
     }
-}
-
-/// Returns the member whose process has the other end of a connection.
-fn source(client: &TcpStream, pids: &BTreeMap<usize, u32>) -> Option<usize> {
-    let ends = [client.peer_addr().ok()?, client.local_addr().ok()?];
-    let [local, remote] = ends.map(|address| format!(":{:04X}", address.port()));
-    let sockets = fs::read_to_string("/proc/net/tcp").ok()?;
-    let socket = sockets
-        .lines()
-        .filter(|line| line.contains(&local))
-        .find_map(|line| {
-            let fields: Vec<&str> = line.split_whitespace().collect();
-            (fields[1].ends_with(&local) && fields[2].ends_with(&remote))
-                .then(|| format!("socket:[{}]", fields[9]))
-        })?;
-    pids.iter().find_map(|(&member, pid)| {
-        let files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
-        let mut links = files.filter_map(|file| fs::read_link(file.path()).ok());
-        links
-            .any(|link| link.as_os_str() == socket.as_str())
-            .then_some(member)
-    })
 }
