@@ -211,13 +211,14 @@ impl Handler {
         request: &Request,
         context: &RequestContext<'_>,
     ) -> Result<Seat<'a>, Status> {
-        let is_resumed = request.query.contains("resourceVersion")
+        let is_resumed = !matches!(request.query.get("resourceVersion"), "" | "0")
             && !request.query.contains("sendInitialEvents");
         let class = match request.verb {
             "get" => RequestClass::Get,
             "watch" if is_resumed => RequestClass::Get,
             "list" | "watch" if context.info.attributes().name.is_empty() => RequestClass::List,
             "list" | "watch" => RequestClass::Get,
+            "deletecollection" => RequestClass::DeleteCollection,
             _ if self.is_large(request) => RequestClass::LargeWrite,
             _ => RequestClass::Write,
         };

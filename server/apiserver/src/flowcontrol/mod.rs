@@ -5,6 +5,7 @@
 //! kubelets and controllers, and no one can starve administrators.
 
 pub(crate) mod decode_budget;
+mod pacer;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -23,6 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 
 use self::decode_budget::DecodeBudget;
+use self::pacer::Pacer;
 
 /// The concurrent reads and writes that each share of a priority level allows. Established watches do not count.
 const SEATS_PER_SHARE: [usize; 2] = [20, 10];
@@ -37,15 +39,12 @@ const STREAMS_PER_FLOW: usize = 1024;
 pub(crate) const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
 
 /// The seats of a flow for each [`RequestClass`]. Gets and writes mostly wait for the leader and the disk, while lists
-/// use the CPU. Large writes run on a few threads, of which a flow gets one.
-const SEATS_PER_FLOW: [usize; 4] = [2, 64, 32, 1];
+/// use the CPU. Large writes run on a few threads, of which a flow gets one. A deletecollection holds a whole list.
+const SEATS_PER_FLOW: [usize; 5] = [2, 64, 32, 1, 2];
 
 /// How many KiB of large responses the clients of a flow may leave unread. Watch events have a second budget of this
 /// size.
 const MAX_UNREAD_KIB: usize = 64 * 1024;
-
-/// The size that is charged for a response that is encoded while the client reads it.
-pub(crate) const STREAMED_RESPONSE_CHARGE: usize = 4 << 20;
 
 /// The default number of executing and queued requests of a flow, and its bounds. Each 64 KiB of a body count as one more
 /// request, so the minimum fits the largest body.
@@ -73,6 +72,7 @@ pub(crate) enum RequestClass {
     Get,
     Write,
     LargeWrite,
+    DeleteCollection,
 }
 
 /// The flow that a request belongs to.
@@ -132,9 +132,10 @@ struct Flow {
     level: Arc<Level>,
     streams: Arc<Semaphore>,
     queue: Arc<Semaphore>,
-    seats: [Arc<Semaphore>; 4],
+    seats: [Arc<Semaphore>; 5],
     response_budget: Arc<Semaphore>,
     event_budget: Arc<Semaphore>,
+    pacer: Pacer,
 }
 
 /// Limits the bytes that a user's clients have not read yet, so that they cannot exhaust memory. The default value is
@@ -155,6 +156,13 @@ impl ResponseBudget {
         let permit = flow.response_budget.clone().acquire_many_owned(kib(bytes));
         let _permit = Arc::new(Box::pin(permit).await.ok()?);
         Some(BudgetPermit { _permit })
+    }
+
+    /// Returns the time slice that the watches of the flow share.
+    pub(crate) fn pacer(&self) -> Pacer {
+        self.0
+            .as_ref()
+            .map_or_else(Pacer::default, |flow| flow.pacer.clone())
     }
 
     /// Charges watch events until they are sent. Returns `None` if the budget is exhausted: the events are already in
@@ -254,7 +262,7 @@ impl FlowControl {
     ) -> Result<Seat<'_>, Status> {
         let access = usize::from(matches!(
             class,
-            RequestClass::Write | RequestClass::LargeWrite
+            RequestClass::Write | RequestClass::LargeWrite | RequestClass::DeleteCollection
         ));
         let weight = u32::try_from(1 + bytes / WEIGHT_UNIT_BYTES).unwrap_or(u32::MAX);
         let Some(id) = id else {
@@ -382,6 +390,7 @@ impl FlowControl {
             )),
             seats: SEATS_PER_FLOW.map(|seats| Arc::new(Semaphore::new(seats))),
             response_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
+            pacer: Pacer::default(),
             event_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
         });
         flows.insert(name, flow.clone());

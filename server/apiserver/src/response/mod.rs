@@ -5,7 +5,7 @@ mod readable;
 
 use std::io::Write as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -24,16 +24,13 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
 
-use crate::flowcontrol::STREAMED_RESPONSE_CHARGE;
 use crate::request::negotiation::{Encoding, MediaTypeOptions, Representation};
 use crate::storage;
+use crate::storage::list::YIELD_INTERVAL;
 use crate::storage::{KeyValue, Records, codec};
 
 /// A long list is sent in chunks of about this size.
 pub(crate) const CHUNK_SIZE: usize = 128 * 1024;
-
-/// How long a list is encoded before yielding to the other connections on the thread.
-const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The maximum size of the warnings in one response. Clients reject headers that are too large.
 const MAX_WARNING_BYTES: usize = 4096;
@@ -66,7 +63,7 @@ struct ListChunks {
     resource: Arc<ApiResource>,
     /// Bytes that precede the next chunk.
     head: Vec<u8>,
-    records: Records,
+    records: std::vec::IntoIter<KeyValue>,
     is_first: bool,
     is_done: bool,
 }
@@ -131,7 +128,14 @@ impl RestResponse {
         match &self.content {
             Content::Json(json) => json.len(),
             Content::Protobuf(chunks) => chunks.iter().map(Vec::len).sum(),
-            Content::ListChunks(_) => STREAMED_RESPONSE_CHARGE,
+            Content::ListChunks(items) => {
+                let sizes = items
+                    .records
+                    .as_slice()
+                    .iter()
+                    .map(|record| record.value.size());
+                items.head.len() + sizes.sum::<usize>()
+            }
         }
     }
 
@@ -363,7 +367,7 @@ impl List<'_> {
         let mut items = ListChunks {
             resource: self.resource.clone(),
             head: open_array(&self.to_value_without_items(), "items"),
-            records,
+            records: Vec::from_iter(records).into_iter(),
             is_first: true,
             is_done: false,
         };

@@ -1,6 +1,7 @@
 //! Filtered lists. If the selector determines the candidate keys, no other objects are read.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_machinery::meta::status::Status;
@@ -13,8 +14,8 @@ use super::keys::{end_of_prefix, next_key};
 use super::predicate::SelectionPredicate;
 use super::{KeyValue, RangeRequest, Snapshot};
 
-/// Yields to the other connections on this thread after this many objects.
-pub(crate) const YIELD_EVERY: usize = 100;
+/// How long objects are filtered or encoded before yielding to the other connections on the thread.
+pub(crate) const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The field by which pods are indexed.
 const NODE_NAME_FIELD: &str = "spec.nodeName";
@@ -78,7 +79,7 @@ impl StorageClient {
             limit: PAGE_SIZE.max(limit),
             ..RangeRequest::default()
         };
-        let mut matched = Vec::new();
+        let (mut matched, mut running_since) = (Vec::new(), Instant::now());
         loop {
             let page = match &keys {
                 Some(keys) => self.get_many(snapshot, keys, query.revision)?,
@@ -87,8 +88,9 @@ impl StorageClient {
             let records = self.convert_records(resource, page.records).await?;
             let records: Vec<_> = records.collect();
             for (index, record) in records.iter().enumerate() {
-                if index % YIELD_EVERY == YIELD_EVERY - 1 {
+                if running_since.elapsed() >= YIELD_INTERVAL {
                     tokio::task::yield_now().await;
+                    running_since = Instant::now();
                 }
                 if !predicate
                     .matches(&record.value, resource)

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{RBAC, binding};
 use crate::harness::{Api, CONFIG_MAPS, config_map};
-use crate::http_client::{MERGE, get, patch, post};
+use crate::http_client::{MERGE, Watch, get, patch, post};
 
 #[test]
 fn a_flood_fills_only_the_queue_of_its_own_user() {
@@ -76,6 +76,32 @@ fn a_user_who_reads_no_responses_gets_429() {
             api.send(&get(CONFIG_MAPS).bearer(&tenant)).status == 200
         });
     }
+}
+
+#[test]
+fn an_unread_collection_is_charged_at_its_full_size() {
+    let api = Api::start();
+    let tenant = api.account("tenant");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("tenant", "edit"),
+    );
+    for number in 0..40 {
+        let mut large = config_map(&format!("m{number}"));
+        large["data"] = json!({ "a": "x".repeat(1_000_000) });
+        api.create(CONFIG_MAPS, &large);
+    }
+    for request in [
+        get(CONFIG_MAPS),
+        get(format!("{CONFIG_MAPS}?watch=1&resourceVersion=0")),
+        crate::http_client::delete(format!("{CONFIG_MAPS}?dryRun=All")),
+    ] {
+        let unread = Watch::open(&api.endpoint, &request.bearer(&tenant)).unwrap();
+        assert_eq!(unread.status, 200);
+        let second = get(format!("{CONFIG_MAPS}?timeout=1s")).bearer(&tenant);
+        assert_eq!(api.send(&second).status, 504);
+    }
+    assert_eq!(api.send(&get(CONFIG_MAPS).bearer(&tenant)).status, 200);
 }
 
 #[test]

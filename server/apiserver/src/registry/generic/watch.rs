@@ -24,7 +24,7 @@ use super::get;
 use super::get::Freshness;
 use crate::discovery::ResourceSet;
 use crate::faults::{Fault, FaultInjector};
-use crate::flowcontrol::{BudgetPermit, ResponseBudget, STREAMED_RESPONSE_CHARGE};
+use crate::flowcontrol::{BudgetPermit, ResponseBudget};
 use crate::registry::{Registry, strategy_for};
 use crate::request::Request;
 use crate::request::negotiation::{MediaTypeOptions, Representation};
@@ -32,7 +32,7 @@ use crate::storage::cacher::Subscription;
 use crate::storage::cacher::batch::{Batch, begin_line, end_line};
 use crate::storage::client::StorageClient;
 use crate::storage::codec::Encoded;
-use crate::storage::list::{ListQuery, selected_node};
+use crate::storage::list::{ListQuery, YIELD_INTERVAL, selected_node};
 use crate::storage::predicate::SelectionPredicate;
 use crate::storage::protobuf::ObjectEncoder;
 use crate::storage::{
@@ -221,8 +221,7 @@ impl Registry {
                     initial
                         .iter()
                         .map(|record| record.value.size())
-                        .sum::<usize>()
-                        .min(STREAMED_RESPONSE_CHARGE),
+                        .sum::<usize>(),
                 )
                 .await,
             records: initial.into_iter(),
@@ -279,13 +278,14 @@ impl Registry {
             }),
         };
         watch.next_bookmark();
+        let pacer = budget.pacer();
         let frames = stream::unfold((watch, budget), |(mut watch, budget)| async move {
             // If the budget is exhausted, the watch ends, and the client resumes from its last revision.
             let lines = budget.try_reserve_events(watch.next().await?)?;
             Some((Ok(http_body::Frame::data(lines)), (watch, budget)))
         });
         // There is no error event, which would make an informer relist. It resumes, and is then sent to another member.
-        let frames = frames.take_until(self.storage.until_cut_off());
+        let frames = pacer.pace(frames).take_until(self.storage.until_cut_off());
         let mut response = Response::new(Body::Other(Box::pin(StreamBody::new(frames))));
         response::add_warnings(&mut response, warning.as_slice());
         let headers = response.headers_mut();
@@ -467,7 +467,14 @@ impl Watch {
                     }
                 }
             }
-            Some(SourceMessage::Dedicated(Ok(response))) => self.handle_response(response).await,
+            Some(SourceMessage::Dedicated(Ok(response))) => {
+                let started = Instant::now();
+                self.handle_response(response).await;
+                // A watch that has nothing to send would go on to the next events at once.
+                if self.pending.is_empty() && started.elapsed() >= YIELD_INTERVAL {
+                    tokio::task::yield_now().await;
+                }
+            }
             // The client resumes from its last revision.
             Some(SourceMessage::Dedicated(Err(_))) => self.is_done = true,
             Some(SourceMessage::Shared(response)) => {
