@@ -426,15 +426,18 @@ fn a_voter_is_promoted_with_a_short_election_timeout() {
 
 #[tokio::test]
 async fn a_removed_voter_notices_that_it_is_cut_off_from_the_last_member() {
-    let cluster = Cluster::new(3).election_timeout(1000);
-    let mut cluster = cluster.flag("--strict-reconfig-check=false").started();
+    let mut cluster = Cluster::new(3)
+        .flag("--strict-reconfig-check=false")
+        .started();
+    let leader = cluster.leader();
+    let (last, follower) = ((leader + 1) % 3, (leader + 2) % 3);
+    // The leader comes second, so that it has no successor and keeps serving.
     let ids = [
-        cluster.status(0).await.member_id,
-        cluster.status(1).await.member_id,
+        cluster.status(follower).await.member_id,
+        cluster.status(leader).await.member_id,
     ];
-    cluster.kill(2);
-    cluster.put(0, "key", "value").await;
-    let mut members = ClusterClient::new(cluster.client(0).await.channel());
+    cluster.kill(last);
+    let mut members = ClusterClient::new(cluster.client(leader).await.channel());
     for id in ids {
         eventually_async("the removal from the member table", async || {
             let removal = members.member_remove(MemberRemoveRequest { id });
@@ -445,9 +448,9 @@ async fn a_removed_voter_notices_that_it_is_cut_off_from_the_last_member() {
         })
         .await;
     }
-    cluster.kill(1);
+    cluster.kill(follower);
     cluster
-        .node(0)
+        .node(leader)
         .wait_for_log("this member has no quorum or cannot apply its log");
 }
 
