@@ -36,7 +36,8 @@ const FORMATS: [&str; 5] = [
 ];
 
 /// Mistakes of the client, for which kube-apiserver responds with status 500 too.
-const UPSTREAM_ERRORS: [&str; 7] = [
+const UPSTREAM_ERRORS: [&str; 8] = [
+    "range is full",
     "failed calling webhook",
     "conversion webhook",
     "failed to create typed patch object",
