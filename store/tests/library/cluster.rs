@@ -1,6 +1,7 @@
 //! Clusters of several members in one process.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
@@ -92,16 +93,21 @@ async fn assert_failed_leader_is_replaced(reason: &str, fail: impl AsyncFn(&Stor
 
 /// Polls a request once, so that the named thread of the store panics when it completes the request.
 fn panic_on_wake<F: Future>(thread: &'static str, request: F) -> impl Sized {
-    struct Panic(&'static str);
+    struct Panic(&'static str, AtomicBool);
 
     impl Wake for Panic {
         fn wake(self: Arc<Self>) {
-            assert_ne!(std::thread::current().name(), Some(self.0), "injected");
+            // Only once: a watch is woken again when the supervisor reports the failure.
+            if std::thread::current().name() == Some(self.0)
+                && !self.1.swap(true, Ordering::Relaxed)
+            {
+                panic!("injected");
+            }
         }
     }
 
     let mut request = Box::pin(request);
-    let waker = Waker::from(Arc::new(Panic(thread)));
+    let waker = Waker::from(Arc::new(Panic(thread, AtomicBool::new(false))));
     let _ = request.as_mut().poll(&mut Context::from_waker(&waker));
     request
 }
