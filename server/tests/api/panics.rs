@@ -91,6 +91,8 @@ struct BuggyLog;
 impl io::Write for BuggyLog {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let text = String::from_utf8_lossy(line);
+        // After a panic, the earlier line is still in the buffer.
+        let text = text.lines().last().unwrap_or_default();
         assert!(!text.contains("cannot authenticate a request") && !text.contains("panic.invalid"));
         Ok(line.len())
     }
