@@ -37,11 +37,13 @@ impl Pacer {
         stream::poll_fn(move |context| {
             let started = Instant::now();
             let paused_until = self.0.lock().paused_until;
-            pause = paused_until
-                .filter(|until| *until > started)
-                .map(|until| Box::pin(sleep_until(until)));
-            if let Some(pause) = &mut pause {
-                ready!(pause.as_mut().poll(context));
+            if let Some(until) = paused_until.filter(|until| *until > started) {
+                ready!(
+                    pause
+                        .insert(Box::pin(sleep_until(until)))
+                        .as_mut()
+                        .poll(context)
+                );
             }
             let polled = stream.as_mut().poll_next(context);
             let elapsed = started.elapsed();
