@@ -40,6 +40,9 @@ use crate::webhook::{Webhook, load_webhook};
 /// The capacity of the token cache.
 const TOKEN_CACHE_CAPACITY: usize = 16_384;
 
+/// A token with longer audiences, which its requester chooses, is not cached.
+const MAX_CACHED_AUDIENCE_BYTES: usize = 2048;
+
 /// The timeout of a queued signature verification, and of a request to a webhook or an OIDC issuer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -311,6 +314,15 @@ impl Authenticator {
             }
             (Err(message), None) => return Err(message),
         };
+        if authenticated
+            .audiences
+            .iter()
+            .map(String::len)
+            .sum::<usize>()
+            > MAX_CACHED_AUDIENCE_BYTES
+        {
+            return Ok(authenticated);
+        }
         let mut cache = tokens.cache.write();
         if cache.len() >= TOKEN_CACHE_CAPACITY {
             // Evict a random half. The digests are uniformly distributed.

@@ -21,9 +21,8 @@ const DEFAULT_EXPIRATION: i64 = 3600;
 const MIN_EXPIRATION: i64 = 600;
 const MAX_EXPIRATION: i64 = 1 << 32;
 
-/// The limits for the audiences of a token, which members keep in their token cache.
+/// A token review compares each audience of the token with each of its own.
 const MAX_AUDIENCES: usize = 64;
-const MAX_AUDIENCE_BYTES: usize = 4096;
 
 /// Kubelets request exactly this lifetime. Such a token is extended to a year, for legacy clients that never reload it.
 const PROJECTED_TOKEN_EXPIRATION: i64 = 3607;
@@ -85,9 +84,9 @@ impl Registry {
         ) = (json!(namespace), claim_reference(&account));
         let mut audiences: Vec<String> =
             Vec::deserialize(&token_request["spec"]["audiences"]).unwrap_or_default();
-        if audiences.len() > MAX_AUDIENCES || audiences.concat().len() > MAX_AUDIENCE_BYTES {
+        if audiences.len() > MAX_AUDIENCES {
             return Err(Status::bad_request(format!(
-                "spec.audiences must have at most {MAX_AUDIENCES} items and {MAX_AUDIENCE_BYTES} bytes"
+                "spec.audiences must have at most {MAX_AUDIENCES} items"
             )));
         }
         if audiences.is_empty() {
