@@ -719,10 +719,11 @@ mod tests {
         let slot = limiter.register(limiter.acquire().await, (Ipv4Addr::LOCALHOST, 1).into(), 0);
         let slot = slot.unwrap();
         let evicted = std::future::ready(Some(&*slot.state));
+        let go_away = Notify::new();
         // Timers fire in the order of their deadlines, however busy the machine is.
         tokio::select! {
             biased;
-            closed = serve_until(evicted, std::future::pending(), |_| ()) => drop(closed.unwrap_err()),
+            closed = serve_until(evicted, &go_away, std::future::pending(), |_| ()) => drop(closed.unwrap_err()),
             () = tokio::time::sleep(EVICTION_DRAIN_TIMEOUT / 2) => panic!("the next client is blocked"),
         }
     }
