@@ -2,6 +2,8 @@
 #![no_main]
 
 use std::env::var;
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::sync::LazyLock;
 
 use holdfast_fuzz::{Mutator, TARGETS};
@@ -31,7 +33,19 @@ fn write_seeds() {
     }
 }
 
+/// Keeps the current input in a file, because a stack overflow kills the process before libFuzzer can save it.
+fn save(input: &[u8]) -> std::io::Result<()> {
+    static FILE: LazyLock<Option<File>> =
+        LazyLock::new(|| File::create(var("FUZZ_CORPUS").ok()? + "/../last-input").ok());
+    let Some(file) = &*FILE else {
+        return Ok(());
+    };
+    file.write_all_at(input, 0)?;
+    file.set_len(input.len() as u64)
+}
+
 fuzz_target!(init: write_seeds(), |input: &[u8]| {
+    save(input).expect("the input can be saved");
     holdfast_fuzz::run(input);
 });
 
