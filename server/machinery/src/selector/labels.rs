@@ -140,6 +140,7 @@ impl fmt::Display for LabelSelector {
 impl Requirement {
     fn new(key: &str, operator: Operator, values: BTreeSet<&str>) -> Result<Self, String> {
         const MAX_ERRORS: usize = 10;
+        const MAX_KEY_BYTES: usize = 1024;
         let mut errors = Vec::new();
         let messages = key_errors(key);
         if !messages.is_empty() {
@@ -174,8 +175,8 @@ impl Requirement {
         }
         for (index, value) in values.iter().enumerate() {
             let messages = value_errors(value);
-            // Each error repeats the key.
-            if !messages.is_empty() && errors.len() < MAX_ERRORS {
+            // Each error repeats the key. A longer key has been reported as invalid.
+            if !messages.is_empty() && errors.len() < MAX_ERRORS && key.len() <= MAX_KEY_BYTES {
                 let field = format!("values[{index}][{key}]");
                 errors.push(
                     FieldError::new(field, ErrorType::Invalid, messages.join("; "))

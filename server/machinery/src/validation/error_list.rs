@@ -13,7 +13,7 @@ use crate::scheme::api_resource::NameRule;
 const MAX_ERRORS: usize = 1000;
 
 /// Errors beyond this total size are dropped. Each may quote a long key or value.
-const MAX_ERROR_BYTES: usize = 1 << 20;
+const MAX_ERROR_BYTES: usize = 4 << 20;
 
 /// Warnings beyond this total size are dropped. The response is truncated to less than this anyway.
 const MAX_WARNING_BYTES: usize = 16 << 10;
