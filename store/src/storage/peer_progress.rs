@@ -129,7 +129,7 @@ pub struct PeerProgressStore {
     peers: Mutex<BTreeMap<u64, ProgressRecord>>,
     /// Incremented on each change.
     version: AtomicU64,
-    /// The version of the latest change to a boot ID, a vote or a URL, which must be on disk before it is acted on.
+    /// The version of the latest change to a boot ID or a vote, which must be on disk before it is acted on.
     required: AtomicU64,
     /// The version that is on disk.
     saved: AtomicU64,
@@ -243,11 +243,12 @@ impl PeerProgressStore {
         self.change(member, |progress| progress.term = progress.term.max(term));
     }
 
-    /// Records the URLs of all members but the local one. They are on disk before the next handshake completes.
+    /// Records the URLs of all members but the local one, and starts to save them.
     pub(crate) fn record_urls<'a>(&self, members: impl Iterator<Item = &'a Member>, local_id: u64) {
         for peer in members.filter(|member| member.id != local_id) {
             self.change(peer.id, |record| record.urls.clone_from(&peer.peer_urls));
         }
+        self.schedule_save();
     }
 
     /// Returns the recorded URLs of each peer that has any.
@@ -276,9 +277,7 @@ impl PeerProgressStore {
         change(progress);
         if *progress != before {
             let version = self.version.fetch_add(1, Ordering::AcqRel) + 1;
-            if (&progress.boot_ids, progress.term, &progress.urls)
-                != (&before.boot_ids, before.term, &before.urls)
-            {
+            if (&progress.boot_ids, progress.term) != (&before.boot_ids, before.term) {
                 self.required.store(version, Ordering::Release);
             }
         }
@@ -296,7 +295,7 @@ impl PeerProgressStore {
         }
     }
 
-    /// Waits until all recorded boot IDs, votes and URLs are on disk.
+    /// Waits until all recorded boot IDs and votes are on disk.
     ///
     /// Acknowledgements change with every write. Waiting for them would make each new connection, including that for a
     /// new leader's heartbeats, wait for the disk.
@@ -507,6 +506,20 @@ mod tests {
             assert_eq!(store.flush().now_or_never().is_none(), must_wait);
             assert!(PeerProgressWorker(store.clone()).step() && store.is_saved());
         }
+    }
+
+    #[test]
+    fn urls_are_saved_without_delaying_handshakes() {
+        let store = Arc::new(PeerProgressStore::open(Arc::new(SimFs::new(1))).unwrap());
+        let peer = Member {
+            id: 7,
+            peer_urls: vec!["http://peer:2380".to_owned()],
+            ..Member::default()
+        };
+        store.record_urls([&peer].into_iter(), 1);
+        assert!(!store.queue.is_empty());
+        assert!(store.flush().now_or_never().is_some());
+        assert!(PeerProgressWorker(store.clone()).step() && store.is_saved());
     }
 
     #[test]
