@@ -245,6 +245,7 @@ pub(super) fn peers(
                 keepalive_interval: Some(timeout),
                 keepalive_timeout: timeout,
                 endpoint: "peer",
+                max_frame_bytes: 1 << 20,
                 ..listener::Options::default()
             };
             let shards = [Handle::current()];

@@ -9,7 +9,8 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
+use http::Request;
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
@@ -24,11 +25,21 @@ const MIN_HEADROOM: usize = 4;
 /// A connection that has been idle for less than this may have a request in flight, and is not evicted.
 const MIN_IDLE_MS: u64 = 50;
 
-/// The maximum number of open requests per shard. Each takes a few KiB, even if its client sends nothing.
+/// The maximum weight of the open requests of a shard. A small request weighs one, even if its client sends nothing.
 const MAX_OPEN_REQUESTS: u32 = 100_000;
 
-/// The number of open requests that every connection may have, regardless of the others.
-const GUARANTEED_REQUESTS: u32 = 16;
+/// The weight of open requests that every connection may have, regardless of the others.
+const GUARANTEED_REQUESTS: u32 = 64;
+
+/// Each time that a request holds this much more memory, it weighs one more.
+const WEIGHT_UNIT_BYTES: usize = 4096;
+
+/// Parsing a query, a selector or a token can multiply its size by this much.
+const PARSED_HEAD_FACTOR: usize = 32;
+
+/// A URI and headers of these sizes are a part of a small request.
+const SMALL_URI_BYTES: usize = 256;
+const SMALL_HEADER_BYTES: usize = 2048;
 
 /// The minimum intervals between scans for idle connections, and between warnings about too many connections.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
@@ -40,7 +51,7 @@ pub(super) struct ConnectionLimiter {
     /// The free slots.
     slots: Arc<Semaphore>,
     send_permits: Arc<Semaphore>,
-    /// The number of open requests per shard.
+    /// The weight of the open requests per shard.
     open: Vec<Arc<AtomicU32>>,
     epoch: Instant,
     registry: Mutex<Registry>,
@@ -59,9 +70,9 @@ struct Registry {
 pub(super) struct ConnectionState {
     epoch: Instant,
     send_permits: Arc<Semaphore>,
-    /// The number of requests whose response is not complete.
+    /// The weight of the requests whose response is not complete.
     requests: AtomicU32,
-    /// The same count for all connections of the shard.
+    /// The same for all connections of the shard.
     open: Arc<AtomicU32>,
     /// Milliseconds since `epoch`.
     idle_since: AtomicU64,
@@ -245,20 +256,50 @@ impl Drop for ConnectionSlot {
 }
 
 /// A request in progress. Its connection is not idle while this exists.
-pub(super) struct ActiveRequest(Arc<ConnectionState>);
+pub(super) struct ActiveRequest {
+    state: Arc<ConnectionState>,
+    weight: u32,
+}
 
 impl ActiveRequest {
     pub(super) fn new(state: &Arc<ConnectionState>) -> Self {
-        state.requests.fetch_add(1, Ordering::Relaxed);
-        state.open.fetch_add(1, Ordering::Relaxed);
-        Self(state.clone())
+        let mut request = Self {
+            state: state.clone(),
+            weight: 0,
+        };
+        request.charge(WEIGHT_UNIT_BYTES);
+        request
+    }
+
+    /// Adds the weight of a request's head.
+    pub(super) fn charge_head<B>(&mut self, request: &Request<B>) {
+        let uri = request.uri();
+        let uri = uri.path_and_query().map_or(0, |path| path.as_str().len())
+            + uri
+                .authority()
+                .map_or(0, |authority| authority.as_str().len());
+        // The size of a header list, as HTTP/2 defines it.
+        let headers = request
+            .headers()
+            .iter()
+            .map(|(name, value)| name.as_str().len() + value.len() + 32);
+        let excess = uri.saturating_sub(SMALL_URI_BYTES)
+            + headers.sum::<usize>().saturating_sub(SMALL_HEADER_BYTES);
+        self.charge(excess * PARSED_HEAD_FACTOR);
+    }
+
+    fn charge(&mut self, bytes: usize) {
+        let weight = u32::try_from(bytes / WEIGHT_UNIT_BYTES).unwrap_or(MAX_OPEN_REQUESTS);
+        self.weight += weight;
+        self.state.requests.fetch_add(weight, Ordering::Relaxed);
+        self.state.open.fetch_add(weight, Ordering::Relaxed);
     }
 
     /// Returns whether the connection has more open requests than its shard has capacity left. One connection thus gets
     /// at most half of the capacity, and the next one half of the rest, so a greedy client leaves enough for those that
     /// need a few hundred.
     pub(super) fn exceeds_limit(&self) -> bool {
-        let ConnectionState { open, requests, .. } = &*self.0;
+        let ConnectionState { open, requests, .. } = &*self.state;
         let available = MAX_OPEN_REQUESTS.saturating_sub(open.load(Ordering::Relaxed));
         requests.load(Ordering::Relaxed) > available.max(GUARANTEED_REQUESTS)
     }
@@ -266,10 +307,12 @@ impl ActiveRequest {
 
 impl Drop for ActiveRequest {
     fn drop(&mut self) {
-        let now = millis_since(self.0.epoch);
-        self.0.idle_since.store(now, Ordering::Relaxed);
-        self.0.requests.fetch_sub(1, Ordering::Relaxed);
-        self.0.open.fetch_sub(1, Ordering::Relaxed);
+        let now = millis_since(self.state.epoch);
+        self.state.idle_since.store(now, Ordering::Relaxed);
+        self.state
+            .requests
+            .fetch_sub(self.weight, Ordering::Relaxed);
+        self.state.open.fetch_sub(self.weight, Ordering::Relaxed);
     }
 }
 
@@ -291,11 +334,35 @@ pub(super) struct ResponseBody {
     sent: usize,
     permit: Option<AcquirePermit>,
     busy: ActiveRequest,
+    /// The weight of a body that is complete in memory.
+    buffered: Option<ActiveRequest>,
+}
+
+/// A complete body, which counts as open until the connection has sent it.
+struct Unsent {
+    bytes: Bytes,
+    _weight: ActiveRequest,
+}
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl ResponseBody {
     pub(super) fn new(body: crate::body::Body, busy: ActiveRequest, is_grpc: bool) -> Self {
+        let size = body
+            .size_hint()
+            .exact()
+            .filter(|&size| size >= WEIGHT_UNIT_BYTES as u64 || size > 0 && !is_grpc);
+        let buffered = size.map(|size| {
+            let mut weight = ActiveRequest::new(&busy.state);
+            weight.charge(usize::try_from(size).unwrap_or(usize::MAX));
+            weight
+        });
         Self {
+            buffered,
             body,
             is_grpc,
             sent: 0,
@@ -306,19 +373,21 @@ impl ResponseBody {
 }
 
 impl Body for ResponseBody {
-    type Data = bytes::Bytes;
+    type Data = Bytes;
     type Error = BodyAborted;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<bytes::Bytes>, BodyAborted>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BodyAborted>>> {
         let this = self.get_mut();
         // Hold the permit only while producing the next chunk: the client may stop reading.
         let mut _permit = None;
         if this.sent >= YIELD_AFTER_BYTES {
             let Some(permit) = &mut this.permit else {
-                this.permit = Some(Box::pin(this.busy.0.send_permits.clone().acquire_owned()));
+                this.permit = Some(Box::pin(
+                    this.busy.state.send_permits.clone().acquire_owned(),
+                ));
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             };
@@ -337,7 +406,10 @@ impl Body for ResponseBody {
             }
             _ => this.sent = 0,
         }
-        polled
+        polled.map_ok(|frame| match this.buffered.take() {
+            Some(_weight) => frame.map_data(|bytes| Bytes::from_owner(Unsent { bytes, _weight })),
+            None => frame,
+        })
     }
 
     fn is_end_stream(&self) -> bool {
@@ -421,5 +493,28 @@ mod tests {
         assert!(register(&limiter, LOOPBACK).is_some());
         drop(open);
         assert!(register(&limiter, REMOTE).is_some());
+    }
+
+    #[tokio::test]
+    async fn a_large_head_and_an_unsent_body_weigh_more() {
+        use http_body_util::{BodyExt as _, Full};
+
+        let limiter = ConnectionLimiter::new(100, 1);
+        let slot = limiter
+            .register(limiter.acquire().await, ([127, 0, 0, 1], 1).into(), 0)
+            .unwrap();
+        let weight = || slot.state.open.load(Ordering::Relaxed);
+        let mut request = ActiveRequest::new(&slot.state);
+        request.charge_head(
+            &Request::get(format!("/?{}", "a&".repeat(30_000)))
+                .body(())
+                .unwrap(),
+        );
+        assert!(weight() > 400);
+        let body = crate::body::Body::Other(Box::pin(Full::from(vec![0; 10 * WEIGHT_UNIT_BYTES])));
+        let unsent = ResponseBody::new(body, request, false).frame().await;
+        assert_eq!(weight(), 11);
+        drop(unsent);
+        assert_eq!(weight(), 0);
     }
 }

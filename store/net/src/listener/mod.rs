@@ -31,7 +31,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use coalesce::Coalescing;
 use futures_util::future::BoxFuture;
-use http::header::{CONNECTION, CONTENT_TYPE};
+use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
 use hyper::rt::Executor;
@@ -60,7 +60,6 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The largest put fits in the stream window, and several fit in the connection window.
 const STREAM_WINDOW: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
-const MAX_FRAME_BYTES: u32 = 1024 * 1024;
 
 /// How much of a stream is encoded ahead of what the client has read.
 const SEND_BUFFER: usize = 1024 * 1024;
@@ -106,6 +105,8 @@ pub struct Options {
     pub keepalive_timeout: Duration,
     /// The timeout for protocol detection and the TLS handshake.
     pub handshake_timeout: Duration,
+    /// The largest HTTP/2 frame. A header or a piece of a body can keep a read buffer of this size alive.
+    pub max_frame_bytes: u32,
     /// The name of the endpoint in log messages.
     pub endpoint: &'static str,
 }
@@ -119,6 +120,7 @@ impl Default for Options {
             keepalive_interval: Some(Duration::from_secs(2 * 60 * 60)),
             keepalive_timeout: Duration::from_secs(20),
             handshake_timeout: Duration::from_secs(10),
+            max_frame_bytes: 16 * 1024,
             endpoint: "client",
         }
     }
@@ -479,11 +481,12 @@ async fn serve(
     let (budget, state) = (shared.budget.clone(), slot.state.clone());
     let service = service_fn(move |request| {
         let connection = connection.clone();
-        let busy = ActiveRequest::new(&state);
+        let mut busy = ActiveRequest::new(&state);
         let mut request = RequestBody::wrap(request, &budget);
         let content_type = request.headers().get(CONTENT_TYPE);
         let is_grpc =
             content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
+        busy.charge_head(&request);
         let on_upgrade = request.extensions_mut().remove();
         async move {
             let (service, peer, upgrade, go_away) = &*connection;
@@ -519,7 +522,7 @@ async fn serve(
                     .timer(TokioTimer::new())
                     .initial_stream_window_size(STREAM_WINDOW)
                     .initial_connection_window_size(CONNECTION_WINDOW)
-                    .max_frame_size(MAX_FRAME_BYTES)
+                    .max_frame_size(options.max_frame_bytes)
                     .max_concurrent_streams(options.max_concurrent_streams)
                     .max_header_list_size(MAX_HEADER_BYTES)
                     .max_send_buf_size(SEND_BUFFER)
@@ -601,6 +604,9 @@ fn internal_error(is_grpc: bool) -> Response<Body> {
 fn too_many_requests() -> Response<Body> {
     let mut response = Response::new(Body::Empty);
     *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+    response
+        .headers_mut()
+        .insert(RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }
 

@@ -144,6 +144,11 @@ impl RequestBody {
         })
     }
 
+    /// Declares that the reader keeps the whole body, whatever its content type, and holds `overhead` more bytes.
+    pub fn keep_whole(&mut self, overhead: usize) {
+        self.buffered = Buffered::Body(overhead);
+    }
+
     fn deregister(&mut self) {
         if let Some(entry) = self.entry.take() {
             self.budget.waiting.lock().remove(entry.number);
@@ -187,14 +192,18 @@ impl Body for RequestBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
         let this = self.get_mut();
-        let polled = Pin::new(&mut this.body).poll_frame(context);
-        match &polled {
+        let mut polled = Pin::new(&mut this.body).poll_frame(context);
+        match &mut polled {
             Poll::Ready(Some(Ok(frame))) => {
                 // Skip complete bodies: almost all requests arrive in one chunk.
-                if let Some(data) = frame.data_ref()
+                if let Some(data) = frame.data_mut()
                     && !this.body.is_end_stream()
                 {
                     this.buffered.take(data);
+                    // A reader that keeps a small chunk would keep the whole buffer that it was read into.
+                    if matches!(this.buffered, Buffered::Body(_)) {
+                        *data = Bytes::copy_from_slice(data);
+                    }
                 }
             }
             Poll::Ready(_) => this.deregister(),
