@@ -10,7 +10,7 @@ const MIN_SHARE_DIVISOR: usize = 32;
 
 /// Tracks the bytes queued on all streams, and limits how much each may queue.
 ///
-/// Memory use never exceeds `all`, plus the minimum share and one response per stream.
+/// Each stream may exceed `all` by the minimum share and one response, until the budget is overdrawn.
 #[derive(Debug)]
 pub(super) struct Budget {
     used: AtomicUsize,
@@ -31,6 +31,11 @@ impl Budget {
     pub(super) fn stream_limit(&self) -> usize {
         let free = self.all.saturating_sub(self.used());
         self.stream.min(free.max(self.stream / MIN_SHARE_DIVISOR))
+    }
+
+    /// Returns whether so many streams are stalled that responses are queued only for readers that wait for one.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        self.used() / 2 > self.all
     }
 
     /// Returns the bytes in use.

@@ -7,12 +7,11 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use holdfast_state::{ChangeSet, StoreError};
+use holdfast_state::{ChangeSet, MAX_HISTORY_BYTES, Reader, StoreError};
 
 use super::frame::{self, Batch, Response};
 use super::hub::{Command, Shared};
 use super::index::Index;
-use super::ring;
 use super::watch_spec::WatchSpec;
 use crate::runtime::{BackgroundWorker, Queue};
 
@@ -20,8 +19,6 @@ use crate::runtime::{BackgroundWorker, Queue};
 pub(super) const MAX_SCAN_REVISIONS: i64 = 1000;
 /// The maximum number of revisions that one history scan examines. Most of them match nothing.
 pub(super) const HISTORY_WINDOW: i64 = 10_000;
-/// If a scan reads more than this, the next one reads fewer revisions.
-const TARGET_SCAN_BYTES: usize = 4 * 1024 * 1024;
 /// A scan that has produced this many response bytes defers the remaining watchers to the next scan.
 const MAX_RESPONSE_BYTES_PER_SCAN: usize = 8 * 1024 * 1024;
 const MAX_READ_LIMIT: usize = 1000;
@@ -126,6 +123,25 @@ impl Scan {
         Ok((deliveries, deferred))
     }
 
+    /// Returns how many of these sets can be delivered before the previous values that must be read get too large.
+    fn affordable(&self, sets: &[Arc<ChangeSet>], reader: &Reader) -> Result<usize, StoreError> {
+        let mut bytes = 0;
+        for (index, set) in sets.iter().enumerate() {
+            for change in &set.changes {
+                let key = change.record.key();
+                if frame::needs_prev_kv_read(change, set.revision) && self.wants(key) {
+                    bytes += reader
+                        .previous(key, set.revision)?
+                        .map_or(0, |record| record.encoded().len());
+                }
+                if bytes >= MAX_HISTORY_BYTES {
+                    return Ok(index + 1);
+                }
+            }
+        }
+        Ok(sets.len())
+    }
+
     fn wants(&self, key: &[u8]) -> bool {
         let mut is_wanted = false;
         self.index.for_each(key, |_| is_wanted = true);
@@ -174,16 +190,11 @@ pub(super) enum ScanResult {
 pub struct CatchUpWorker {
     jobs: Arc<Queue<Job>>,
     shared: Arc<Shared>,
-    limit: usize,
 }
 
 impl CatchUpWorker {
     pub(super) fn new(jobs: Arc<Queue<Job>>, shared: Arc<Shared>) -> Self {
-        Self {
-            jobs,
-            shared,
-            limit: MAX_READ_LIMIT / 8,
-        }
+        Self { jobs, shared }
     }
 
     fn read(&mut self, job: Job) -> Result<ScanResult, StoreError> {
@@ -194,7 +205,9 @@ impl CatchUpWorker {
             source,
         } = job;
         if let ScanSource::Changes(sets) = source {
-            let (deliveries, deferred) = scan.run(&sets, &self.shared)?;
+            let (sets, rest) = sets.split_at(scan.affordable(&sets, &self.shared.reader)?);
+            let up_to = rest.first().map_or(up_to, |next| next.revision - 1);
+            let (deliveries, deferred) = scan.run(sets, &self.shared)?;
             return Ok(ScanResult::Delivery {
                 is_from_history: false,
                 up_to,
@@ -204,17 +217,12 @@ impl CatchUpWorker {
         }
         let reader = &self.shared.reader;
         let mut wants = |key: &[u8]| scan.wants(key);
-        let history = match reader.history(&reader.view(), after, up_to, self.limit, &mut wants)? {
-            Ok(history) => history,
-            // The revisions exist, so the only possible cause is a concurrent compaction.
-            Err(_) => return Ok(ScanResult::Compacted(scan.into_watchers())),
-        };
-        let bytes: usize = history.sets.iter().map(|set| ring::size_of_set(set)).sum();
-        if bytes > TARGET_SCAN_BYTES {
-            self.limit = (self.limit / 2).max(1);
-        } else if bytes < TARGET_SCAN_BYTES / 4 {
-            self.limit = (self.limit * 2).min(MAX_READ_LIMIT);
-        }
+        let history =
+            match reader.history(&reader.view(), after, up_to, MAX_READ_LIMIT, &mut wants)? {
+                Ok(history) => history,
+                // The revisions exist, so the only possible cause is a concurrent compaction.
+                Err(_) => return Ok(ScanResult::Compacted(scan.into_watchers())),
+            };
         let (deliveries, deferred) = scan.run(&history.sets, &self.shared)?;
         Ok(ScanResult::Delivery {
             is_from_history: true,

@@ -438,7 +438,13 @@ impl Stream {
 
     /// Takes all queued items. Pass each one to [`Stream::sent`] after sending it.
     pub fn take(&self, into: &mut VecDeque<Item>, waker: &Waker) -> TakeResult {
-        self.outbox.take(into, waker)
+        let taken = self.outbox.take(into, waker);
+        if taken == TakeResult::Nothing && self.outbox.should_notify() {
+            self.shared.command(Command::Drained {
+                stream: self.number,
+            });
+        }
+        taken
     }
 
     /// Responds to a progress request immediately, after all queued items, if the hub would give the same response.

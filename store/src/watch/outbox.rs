@@ -126,6 +126,8 @@ pub(super) struct Outbox {
     items: AtomicUsize,
     /// Whether the hub found the queue full and must be notified when it drains.
     is_awaited: AtomicBool,
+    /// Whether the reader found the queue empty when it last looked.
+    is_reader_waiting: AtomicBool,
     requests: AtomicUsize,
     /// Whether the stream has watchers, and all of them have every event up to the hub's revision.
     is_complete: AtomicBool,
@@ -146,6 +148,7 @@ impl Outbox {
             bytes: AtomicUsize::new(0),
             items: AtomicUsize::new(0),
             is_awaited: AtomicBool::new(false),
+            is_reader_waiting: AtomicBool::new(false),
             requests: AtomicUsize::new(0),
             is_complete: AtomicBool::new(false),
         }
@@ -153,7 +156,7 @@ impl Outbox {
 
     /// Hub: returns whether another response may be queued.
     pub(super) fn has_capacity(&self) -> bool {
-        self.bytes() < self.budget.stream_limit()
+        self.bytes() < self.budget.stream_limit() && !self.is_held_back()
     }
 
     /// Hub: accounts for an item that [`Outbox::extend`] will add.
@@ -199,6 +202,8 @@ impl Outbox {
     /// Reader: takes all items, or registers the waker if there are none.
     pub(super) fn take(&self, into: &mut VecDeque<Item>, waker: &Waker) -> TakeResult {
         let mut state = self.state.lock();
+        self.is_reader_waiting
+            .store(state.items.is_empty(), Ordering::SeqCst);
         if !state.items.is_empty() {
             into.append(&mut state.items);
             return TakeResult::Items;
@@ -235,6 +240,11 @@ impl Outbox {
         self.bytes.fetch_sub(item.bytes(), Ordering::SeqCst);
         self.items.fetch_sub(1, Ordering::Relaxed);
         self.budget.release(ITEM_BYTES);
+        self.should_notify()
+    }
+
+    /// Reader: returns true, once, if the hub is waiting for the queue to drain and it has.
+    pub(super) fn should_notify(&self) -> bool {
         self.is_awaited.load(Ordering::SeqCst)
             && self.has_drained()
             && self.is_awaited.swap(false, Ordering::SeqCst)
@@ -247,11 +257,17 @@ impl Outbox {
 
     /// Reader: returns whether more requests may be read.
     pub(super) fn accepts_requests(&self) -> bool {
-        self.requests.load(Ordering::SeqCst) < MAX_PENDING_REQUESTS && self.has_capacity()
+        self.requests.load(Ordering::SeqCst) < MAX_PENDING_REQUESTS
+            && self.bytes() < self.budget.stream_limit()
     }
 
     fn has_drained(&self) -> bool {
-        self.bytes() <= self.budget.stream_limit() / 2
+        self.bytes() <= self.budget.stream_limit() / 2 && !self.is_held_back()
+    }
+
+    fn is_held_back(&self) -> bool {
+        self.budget.is_overdrawn()
+            && (self.bytes() > 0 || !self.is_reader_waiting.load(Ordering::SeqCst))
     }
 
     fn bytes(&self) -> usize {
@@ -349,5 +365,18 @@ mod tests {
         assert_eq!(budget.used(), 2 * ITEM_BYTES);
         drop(outbox);
         assert_eq!(budget.used(), 0);
+    }
+
+    #[test]
+    fn an_overdrawn_budget_serves_only_a_waiting_reader() {
+        let budget = Budget::new(1000, 1000);
+        let outbox = Outbox::new(budget.clone());
+        budget.take(3000);
+        assert!(!outbox.has_capacity() && outbox.await_capacity() && outbox.accepts_requests());
+        assert_eq!(
+            outbox.take(&mut VecDeque::new(), Waker::noop()),
+            TakeResult::Nothing
+        );
+        assert!(outbox.should_notify() && outbox.has_capacity());
     }
 }

@@ -66,12 +66,9 @@ impl Ring {
 /// Returns the memory used by a change set. Its records count, because they may have no other owner by now.
 pub(super) fn size_of_set(set: &ChangeSet) -> usize {
     const CHANGE: usize = 160;
-    let changes = set.changes.iter().map(|change| {
-        let previous = change
-            .previous
-            .as_ref()
-            .and_then(|previous| previous.record.as_ref());
-        CHANGE + change.record.encoded().len() + previous.map_or(0, |record| record.encoded().len())
-    });
+    let changes = set
+        .changes
+        .iter()
+        .map(|change| CHANGE + change.record_bytes());
     64 + changes.sum::<usize>()
 }

@@ -54,7 +54,7 @@ pub use engine::StateEngine;
 pub use lease::{LeaseChange, Leases};
 pub use mvcc::gc::{GarbageCollector, GcProgress};
 pub use mvcc::hash::KvHash;
-pub use mvcc::history::{Change, ChangeSet, History, Previous, Version};
+pub use mvcc::history::{Change, ChangeSet, History, MAX_HISTORY_BYTES, Previous, Version};
 pub use mvcc::pagination_views::EditCounts;
 pub use mvcc::pagination_views::RetainedStats;
 pub use mvcc::pins::Pin;

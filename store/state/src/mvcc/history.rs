@@ -71,6 +71,23 @@ pub struct Version {
 /// The maximum number of revisions scanned per revision requested, which keeps calls short.
 const MAX_SCANNED_PER_SET: usize = 64;
 
+/// A read of change sets ends with the revision that brings their records to this size.
+pub const MAX_HISTORY_BYTES: usize = 4 << 20;
+
+impl Change {
+    /// Returns the size of the records that it holds.
+    pub fn record_bytes(&self) -> usize {
+        let previous = self
+            .previous
+            .iter()
+            .filter_map(|previous| previous.record.as_ref());
+        previous
+            .chain([&self.record])
+            .map(|record| record.encoded().len())
+            .sum()
+    }
+}
+
 impl Previous {
     pub(crate) fn new(meta: &VersionMeta, record: Option<Record>) -> Self {
         Self {
@@ -107,7 +124,8 @@ pub(crate) fn read(
             up_to: after,
         }));
     }
-    let (found, up_to) = matching_changes(engine, after + 1..=up_to, limit.max(1), filter)?;
+    let mut bytes = 0;
+    let (found, mut up_to) = matching_changes(engine, after + 1..=up_to, limit.max(1), filter)?;
     let mut sets: Vec<Arc<ChangeSet>> = Vec::new();
     let mut current = ChangeSet {
         revision: 0,
@@ -115,6 +133,10 @@ pub(crate) fn read(
     };
     for (revision, sub, op, key) in found {
         if revision != current.revision && !current.changes.is_empty() {
+            if bytes >= MAX_HISTORY_BYTES {
+                up_to = revision - 1;
+                break;
+            }
             let next = ChangeSet {
                 revision,
                 changes: Vec::new(),
@@ -122,9 +144,9 @@ pub(crate) fn read(
             sets.push(Arc::new(std::mem::replace(&mut current, next)));
         }
         current.revision = revision;
-        current
-            .changes
-            .push(change(engine, compacted, (revision, sub), op, &key)?);
+        let change = change(engine, compacted, (revision, sub), op, &key)?;
+        bytes += change.record_bytes();
+        current.changes.push(change);
     }
     if !current.changes.is_empty() {
         sets.push(Arc::new(current));
