@@ -15,6 +15,9 @@ use crate::storage::codec::Encoded;
 use crate::storage::protobuf::ObjectEncoder;
 use crate::storage::{Event, codec};
 
+/// How much larger than twice its own size a buffer may be for a part to share it.
+const MAX_SHARED_EXCESS: usize = 16 * 1024;
+
 /// Events of one resource, encoded as JSON lines.
 #[derive(Debug)]
 pub(crate) struct Batch {
@@ -42,6 +45,10 @@ struct ProtobufBatch {
 }
 
 impl Batch {
+    pub(super) fn size(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Returns the revision of the last event.
     pub(crate) fn revision(&self) -> i64 {
         self.lines.last().map_or(0, |line| line.revision)
@@ -60,6 +67,11 @@ impl Batch {
             false => None,
         };
         let buffer = protobuf.map_or(&self.buffer, |protobuf| &protobuf.buffer);
+        // A stalled client must not keep a large buffer alive with a small part of it.
+        let part = |run: Range<usize>| match buffer.len() > MAX_SHARED_EXCESS + 2 * run.len() {
+            true => Bytes::copy_from_slice(&buffer[run]),
+            false => buffer.slice(run),
+        };
         let mut run: Option<Range<usize>> = None;
         for (index, line) in self.lines.iter().enumerate() {
             if line.revision <= after || !line.key.starts_with(prefix) {
@@ -68,10 +80,10 @@ impl Batch {
             let range = protobuf.map_or(&line.range, |protobuf| &protobuf.ranges[index]);
             match &mut run {
                 Some(run) if run.end == range.start => run.end = range.end,
-                _ => out.extend(run.replace(range.clone()).map(|run| buffer.slice(run))),
+                _ => out.extend(run.replace(range.clone()).map(part)),
             }
         }
-        out.extend(run.map(|run| buffer.slice(run)));
+        out.extend(run.map(part));
         Ok(())
     }
 

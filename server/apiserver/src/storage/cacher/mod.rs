@@ -7,6 +7,7 @@
 //!
 //! Bookmarks are sent by each client's watch, in `registry::generic::watch`.
 
+mod backlog;
 pub(crate) mod batch;
 pub(crate) mod node_index;
 
@@ -23,6 +24,7 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 
+use self::backlog::{Backlog, Queued};
 use self::batch::{Batch, Batches, NodeChange};
 use self::node_index::NodeIndex;
 use super::client::StorageClient;
@@ -46,6 +48,7 @@ const MAX_PROGRESS_ATTEMPTS: usize = 10;
 #[derive(Default)]
 pub(crate) struct Cacher {
     dispatchers: Mutex<HashMap<String, Arc<Dispatcher>>>,
+    backlog: Mutex<Backlog>,
 }
 
 struct Dispatcher {
@@ -57,8 +60,8 @@ struct Dispatcher {
 }
 
 struct State {
-    all: broadcast::Sender<Arc<Batch>>,
-    by_node: HashMap<Arc<str>, broadcast::Sender<Arc<Batch>>>,
+    all: broadcast::Sender<Arc<Queued>>,
+    by_node: HashMap<Arc<str>, broadcast::Sender<Arc<Queued>>>,
     nodes: NodeIndex,
     /// All events up to this revision have been sent.
     revision: i64,
@@ -69,7 +72,7 @@ struct State {
 
 impl State {
     /// Subscribes to all events, or to those of the pods on a node.
-    fn subscribe(&mut self, node: Option<&str>) -> broadcast::Receiver<Arc<Batch>> {
+    fn subscribe(&mut self, node: Option<&str>) -> broadcast::Receiver<Arc<Queued>> {
         let Some(node) = node else {
             return self.all.subscribe();
         };
@@ -96,7 +99,7 @@ impl State {
 pub(crate) struct Subscription {
     dispatcher: Arc<Dispatcher>,
     node: Option<Box<str>>,
-    receiver: broadcast::Receiver<Arc<Batch>>,
+    receiver: broadcast::Receiver<Arc<Queued>>,
     /// All events of the subscription are newer than this revision.
     pub(crate) from: i64,
 }
@@ -115,13 +118,13 @@ impl Subscription {
 
     /// Waits for the next batch.
     pub(crate) async fn next(&mut self) -> Result<Arc<Batch>, RecvError> {
-        self.receiver.recv().await
+        self.receiver.recv().await?.get()
     }
 
     /// Returns the next batch if one is ready.
     pub(crate) fn try_next(&mut self) -> Option<Result<Arc<Batch>, RecvError>> {
         match self.receiver.try_recv() {
-            Ok(batch) => Some(Ok(batch)),
+            Ok(queued) => Some(queued.get()),
             Err(TryRecvError::Empty) => None,
             Err(TryRecvError::Lagged(lost)) => Some(Err(RecvError::Lagged(lost))),
             Err(TryRecvError::Closed) => Some(Err(RecvError::Closed)),
@@ -330,13 +333,15 @@ impl DispatchTask {
     fn send(&self, batches: Batches, revision: i64) {
         let mut state = self.dispatcher.state.lock();
         state.revision = state.revision.max(revision);
-        // It is not an error if there are no subscribers.
-        let _ = state.all.send(Arc::new(batches.all));
+        let queue = |batch, bytes| self.storage.cacher.backlog.lock().push(batch, bytes);
+        // It is not an error if there are no subscribers. All batches share one buffer, which counts once.
         for (node, batch) in batches.by_node {
             if let Some(sender) = state.by_node.get(&node) {
-                let _ = sender.send(Arc::new(batch));
+                let _ = sender.send(queue(batch, 0));
             }
         }
+        let bytes = batches.all.size();
+        let _ = state.all.send(queue(batches.all, bytes));
     }
 
     /// Updates the node index, and returns the node of each event's pod before and after it. Returns nothing for other
