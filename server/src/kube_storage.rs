@@ -10,13 +10,13 @@ use futures_util::future::BoxFuture;
 use holdfast_apiserver::storage::codec::Encoded;
 use holdfast_apiserver::storage::keys::{OBJECT_PREFIX, end_of_prefix};
 use holdfast_apiserver::storage::{
-    Compare, Event, KeyRange, KeyValue, KeyVersion, Op, RangeRequest, RangeResponse, Snapshot,
-    Storage, StorageError, Txn, WatchClosed, WatchRequest, WatchResponse, Watcher,
+    Compare, Event, KeyRange, KeyValue, KeyVersion, Op, PAGE_BYTES, RangeRequest, RangeResponse,
+    Snapshot, Storage, StorageError, Txn, WatchClosed, WatchRequest, WatchResponse, Watcher,
 };
 use holdfast_proto::command::command;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::{etcdserverpb, mvccpb};
-use holdfast_state::{CommandResponse, Record, RequestError, View};
+use holdfast_state::{CommandResponse, Record, RequestError, StoreError, View};
 use holdfast_store::internal::auth::registry_guard;
 use holdfast_store::internal::raft::node::{Node, RequestContext};
 use holdfast_store::internal::types::NodeError;
@@ -44,6 +44,19 @@ impl NodeStorage {
         }
     }
 
+    /// Converts the errors of a read. A read error of the database stops the member.
+    fn check_read<T>(
+        &self,
+        result: Result<Result<T, RequestError>, StoreError>,
+    ) -> Result<T, StorageError> {
+        let result = result.map_err(|error| {
+            self.node
+                .stop_with_error(format!("an object cannot be read: {error}"));
+            StorageError::Unreadable
+        })?;
+        result.map_err(|rejection| from_node_error(rejection.into()))
+    }
+
     /// Fails if another program, such as kube-apiserver, owns the keys under `/registry/`.
     pub(crate) fn check_ownership(&self) -> Result<(), String> {
         let snapshot = self.snapshot();
@@ -52,10 +65,8 @@ impl NodeStorage {
         }
         let first = |prefix: &'static str| {
             let request = RangeRequest {
-                key: prefix.into(),
-                range_end: end_of_prefix(prefix),
                 limit: 1,
-                ..RangeRequest::default()
+                ..RangeRequest::prefix(prefix)
             };
             let found = self.range(&snapshot, &request);
             found
@@ -80,6 +91,18 @@ impl NodeStorage {
     }
 }
 
+fn to_range(request: &RangeRequest) -> etcdserverpb::RangeRequest {
+    etcdserverpb::RangeRequest {
+        key: request.key.clone(),
+        range_end: request.range_end.clone(),
+        revision: request.revision,
+        limit: request.limit,
+        keys_only: request.keys_only,
+        count_only: request.count_only,
+        ..Default::default()
+    }
+}
+
 impl Storage for NodeStorage {
     fn snapshot(&self) -> Snapshot {
         let view = self.node.reader().view();
@@ -95,28 +118,33 @@ impl Storage for NodeStorage {
         snapshot: &Snapshot,
         request: &RangeRequest,
     ) -> Result<RangeResponse, StorageError> {
-        let request = etcdserverpb::RangeRequest {
-            key: request.key.clone(),
-            range_end: request.range_end.clone(),
-            revision: request.revision,
-            limit: request.limit,
-            keys_only: request.keys_only,
-            count_only: request.count_only,
-            ..Default::default()
-        };
-        match self.node.reader().range(view(snapshot), &request) {
-            Ok(Ok(response)) => Ok(RangeResponse {
-                records: Box::new(response.records.into_iter().map(from_record)),
-                count: response.count,
-                has_more: response.more,
-            }),
-            Ok(Err(rejection)) => Err(from_node_error(rejection.into())),
-            Err(error) => {
-                self.node
-                    .stop_with_error(format!("an object cannot be read: {error}"));
-                Err(StorageError::Unreadable)
-            }
-        }
+        let response = self.node.reader().range(view(snapshot), &to_range(request));
+        let response = self.check_read(response)?;
+        Ok(RangeResponse {
+            records: Box::new(response.records.into_iter().map(from_record)),
+            count: response.count,
+        })
+    }
+
+    fn page(
+        &self,
+        snapshot: &Snapshot,
+        request: &RangeRequest,
+    ) -> Result<Vec<KeyValue>, StorageError> {
+        let reader = self.node.reader();
+        let is_past = ![0, snapshot.revision].contains(&request.revision);
+        let pin = is_past.then(|| reader.pin(request.revision)).transpose();
+        let pin = self.check_read(Ok(pin))?;
+        let page = reader.page(
+            view(snapshot),
+            pin.as_ref(),
+            &to_range(request),
+            PAGE_BYTES as u64,
+            u64::MAX,
+            &|| true,
+        );
+        let records = self.check_read(page)?.expect("the work is not limited");
+        Ok(records.into_iter().map(from_record).collect())
     }
 
     fn revisions(&self, snapshot: &Snapshot, key: &str) -> Option<(i64, i64)> {

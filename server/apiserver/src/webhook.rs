@@ -22,8 +22,8 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
-use crate::flowcontrol::MAX_CONCURRENT_LARGE_REQUESTS;
 use crate::flowcontrol::decode_budget::DecodeBudget;
+use crate::flowcontrol::{FlowControl, MAX_CONCURRENT_LARGE_REQUESTS};
 use crate::options::load_file;
 
 /// The maximum size of a response.
@@ -31,6 +31,9 @@ const MAX_RESPONSE_BYTES: usize = 32 * 1024 * 1024;
 
 /// How many concurrent requests may depend on one webhook.
 const MAX_SEATS: usize = 200;
+
+/// See [`Webhook::event_bytes`].
+pub(crate) const MAX_EVENT_BYTES: u32 = 8 << 20;
 
 /// The capacity of the client cache, as in upstream.
 const MAX_CACHED_CLIENTS: usize = 200;
@@ -91,6 +94,10 @@ pub(crate) struct Webhook {
     client: OnceLock<Result<HttpClient, String>>,
     /// The seats of requests that depend on this webhook.
     pub(crate) seats: Semaphore,
+    /// Shares the seats among users.
+    pub(crate) flow_control: FlowControl,
+    /// The bytes of events that watches may convert concurrently. Each watch decodes its own copy.
+    pub(crate) event_bytes: Semaphore,
     /// The threads for those with a large body.
     pub(crate) large_requests: Offload,
     /// Writes that wait for this webhook do not use the budget of other writes.
@@ -130,6 +137,8 @@ impl Webhook {
             token: None,
             client: OnceLock::new(),
             seats: Semaphore::new(MAX_SEATS),
+            flow_control: FlowControl::default(),
+            event_bytes: Semaphore::new(MAX_EVENT_BYTES as usize),
             large_requests: Offload::new(MAX_CONCURRENT_LARGE_REQUESTS),
             decode_budget: DecodeBudget::default(),
         }

@@ -67,7 +67,7 @@ impl Ui {
                 }
                 rows.push(row.into());
             }
-            if !page.has_more {
+            if page.count <= PAGE_SIZE {
                 return Ok(json!({ "columns": columns, "rows": rows, "hasMore": false }));
             }
             tokio::task::yield_now().await;

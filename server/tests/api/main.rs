@@ -25,6 +25,7 @@ mod http_client;
 mod json_server;
 mod kubectl;
 mod kueue;
+mod large_collections;
 mod limits;
 mod manifests;
 mod negotiation;

@@ -20,7 +20,7 @@ fn to_protobuf(json: &[u8]) -> Vec<u8> {
 
 /// Asserts that `response` is the protobuf encoding of the object in `json`.
 #[track_caller]
-fn assert_same(response: &Response, json: &Response) {
+pub(crate) fn assert_same(response: &Response, json: &Response) {
     assert_eq!(response.status, json.status, "{}", response.text());
     assert_eq!(response.header("content-type"), Some(PROTOBUF));
     assert!(

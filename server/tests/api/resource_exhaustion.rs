@@ -17,15 +17,15 @@ use crate::harness::{Api, CONFIG_MAPS, config_map};
 use crate::http_client::{Connection, Watch, get, post, put};
 
 /// Sends a request without its last byte.
-fn unfinished(endpoint: &str, path: &str, length: usize) -> TcpStream {
+fn unfinished(endpoint: &str, path: &str, media_type: &str, length: usize) -> TcpStream {
     let mut stream = TcpStream::connect(endpoint).unwrap();
     let head = format!(
-        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
+        "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: {media_type}\r\ncontent-length: {}\r\n\r\n",
         length + 1
     );
     stream.write_all(head.as_bytes()).unwrap();
     // The server may abort the request before all of it is sent.
-    let _ = stream.write_all(&vec![b' '; length]);
+    let _ = stream.write_all(&vec![0; length]);
     stream
 }
 
@@ -57,12 +57,13 @@ fn unfinished_requests_beyond_the_budget_get_429() {
     const BUDGET: usize = 256 << 20;
     for is_etcd in [false, true] {
         let api = Api::start();
-        let (endpoint, path) = match is_etcd {
-            true => (&api.etcd, "/v3/kv/put"),
-            false => (&api.endpoint, CONFIG_MAPS),
+        let (endpoint, path, media_type) = match is_etcd {
+            true => (&api.etcd, "/v3/kv/put", "application/json"),
+            // As gRPC, the body would be a series of empty messages.
+            false => (&api.endpoint, CONFIG_MAPS, "application/grpc"),
         };
         let stalled: Vec<_> = (0..COUNT)
-            .map(|_| unfinished(endpoint, path, LENGTH))
+            .map(|_| unfinished(endpoint, path, media_type, LENGTH))
             .collect();
         eventually("the excess requests to be rejected", || {
             stalled.iter().filter(|one| !is_rejected(one)).count() <= BUDGET / LENGTH

@@ -367,7 +367,7 @@ impl<'a> Chain<'a> {
         let storage = &self.admission.storage;
         let resource = meta::builtin(group, "v1", plural);
         storage
-            .list_decoded(&storage.snapshot(), resource, namespace)?
+            .list_decoded(&storage.snapshot(), resource, namespace)
             .collect()
     }
 

@@ -22,6 +22,8 @@ use super::configuration::WebhookEntry;
 use crate::error::REDACTED;
 use crate::meta;
 use crate::storage::codec::{self, Object};
+use crate::storage::list::ListQuery;
+use crate::storage::predicate::SelectionPredicate;
 
 /// How long a policy that runs long waits for a thread.
 const EVALUATION_QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -410,8 +412,17 @@ impl Chain<'_> {
         let key = resource.key(namespace, &param_ref.name);
         let mut params = Vec::new();
         if let Some(selector) = &param_ref.selector {
-            let records = Box::new(storage.list_prefix(&storage.snapshot(), &key)?.into_iter());
-            for record in storage.convert_records(resource, records).await? {
+            let (snapshot, predicate) = (storage.snapshot(), SelectionPredicate::default());
+            let query = ListQuery {
+                resource,
+                namespace,
+                predicate: &predicate,
+                from: &key,
+                revision: snapshot.revision,
+                limit: 0,
+            };
+            let mut records = Box::pin(storage.list(&snapshot, &query)).await?;
+            while let Some(record) = records.next().await? {
                 let object = codec::decode(&record.value, record.mod_revision, resource)?;
                 params.extend(selector.matches(&object).then_some(object));
             }

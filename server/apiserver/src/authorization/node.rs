@@ -11,9 +11,9 @@ use holdfast_machinery::selector::Selector;
 use super::{Authorizer, Decision};
 use crate::authentication::preconditions::{AuthPreconditions, require_resource_version};
 use crate::meta;
-use crate::storage::list::ListQuery;
+use crate::storage::list::{Cursor, ListQuery};
 use crate::storage::predicate::SelectionPredicate;
-use crate::storage::{KeyValue, Snapshot, codec};
+use crate::storage::{Snapshot, codec};
 
 const CLAIMS: &str = "persistentvolumeclaims";
 
@@ -120,15 +120,17 @@ impl Authorizer {
         }
         // The name of an ephemeral volume's claim is the only one that does not occur in the pod.
         let needle = if resource == CLAIMS { "" } else { name };
-        let pods = self.pods_on(snapshot, node, namespace, needle).await?;
-        let found = pods.iter().find(|(_, pod)| {
-            readable_names(pod, resource)
+        let mut pods = self.pods_on(snapshot, node, namespace).await?;
+        while let Some((key, pod)) = next_containing(&mut pods, needle).await? {
+            if readable_names(&pod, resource)
                 .iter()
                 .any(|item| item == name)
-        });
-        Ok(found
-            .inspect(|(key, _)| preconditions.require_exists(&self.storage, snapshot, key))
-            .is_some())
+            {
+                preconditions.require_exists(&self.storage, snapshot, &key);
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns whether the node needs a Secret to mount a persistent volume of one of its pods.
@@ -139,7 +141,8 @@ impl Authorizer {
         (namespace, name): (&str, &str),
         preconditions: &mut AuthPreconditions,
     ) -> Result<bool, Status> {
-        for (pod_key, pod) in self.pods_on(snapshot, node, "", CLAIM_NEEDLE).await? {
+        let mut pods = self.pods_on(snapshot, node, "").await?;
+        while let Some((pod_key, pod)) = next_containing(&mut pods, CLAIM_NEEDLE).await? {
             let pod_namespace = meta::field(&pod, "namespace");
             for claim_name in readable_names(&pod, CLAIMS) {
                 let (_, claim) =
@@ -167,14 +170,13 @@ impl Authorizer {
         Ok(false)
     }
 
-    /// Returns the pods on a node whose stored form contains `needle`, with their keys.
+    /// Returns the pods on a node.
     async fn pods_on(
         &self,
         snapshot: &Snapshot,
         node: &str,
         namespace: &str,
-        needle: &str,
-    ) -> Result<Vec<(String, Value)>, Status> {
+    ) -> Result<Cursor, Status> {
         let resource = meta::builtin("", "v1", "pods");
         let fields = format!(
             "spec.nodeName={}",
@@ -188,12 +190,27 @@ impl Authorizer {
             revision: snapshot.revision,
             limit: 0,
         };
-        let (mut records, _) = self.storage.list_matching(snapshot, &query).await?;
-        records.retain(|record| codec::contains(&record.value, needle));
-        let read = |record: &KeyValue| {
-            let pod = codec::decode(&record.value, record.mod_revision, resource)?;
-            Ok((String::from_utf8_lossy(&record.key).into_owned(), pod))
-        };
-        records.iter().map(read).collect()
+        self.storage.list(snapshot, &query).await
     }
+}
+
+/// Returns the next pod whose stored form contains `needle`, with its key.
+async fn next_containing(
+    pods: &mut Cursor,
+    needle: &str,
+) -> Result<Option<(String, Value)>, Status> {
+    while let Some(record) = pods.next().await? {
+        if codec::contains(&record.value, needle) {
+            let pod = codec::decode(
+                &record.value,
+                record.mod_revision,
+                meta::builtin("", "v1", "pods"),
+            )?;
+            return Ok(Some((
+                String::from_utf8_lossy(&record.key).into_owned(),
+                pod,
+            )));
+        }
+    }
+    Ok(None)
 }

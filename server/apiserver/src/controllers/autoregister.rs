@@ -64,7 +64,7 @@ pub(super) async fn sync(registry: &Registry) -> Result<(), Status> {
             BUILTIN.map(|(name, group, version)| (name.to_owned(), ("onstart", (group, version)))),
         )
         .collect();
-    for service in storage.list_decoded(&storage.snapshot(), resource, "")? {
+    for service in storage.list_decoded(&storage.snapshot(), resource, "") {
         let service = service?;
         let name = meta::field(&service, "name");
         if missing.remove(name).is_none() && service["metadata"]["labels"][MANAGED_LABEL] == "true"

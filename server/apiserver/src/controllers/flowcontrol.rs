@@ -33,7 +33,7 @@ pub(super) async fn sync(registry: &Registry) -> Result<(), Status> {
     try_join_all(missing).await?;
 
     let stored = storage
-        .list_decoded(&storage.snapshot(), schemas, "")?
+        .list_decoded(&storage.snapshot(), schemas, "")
         .collect::<Result<Vec<_>, _>>()?;
     let updates = stored.iter().filter_map(|schema| {
         let level = schema["spec"]["priorityLevelConfiguration"]["name"].text();

@@ -4,9 +4,9 @@ use holdfast_machinery::meta::status::Status;
 
 use super::graph::Graph;
 use crate::admission::plugin::resourcequota::calculate_usage;
-use crate::meta;
 use crate::registry::Registry;
 use crate::storage::{Txn, codec};
+use crate::{error, meta};
 
 /// Updates the status of a quota if its usage has changed. Returns false on a conflict.
 pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Result<bool, Status> {
@@ -19,7 +19,13 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         return Ok(true);
     };
     let mut quota = current.value(quotas)?;
-    let status = calculate_usage(&registry.admission, &object.metadata.namespace, &quota)?;
+    // The namespace may hold gigabytes, and this thread also serves clients.
+    let (storage, resource_set) = (registry.storage.clone(), registry.resource_sets.current());
+    let (namespace, counted) = (object.metadata.namespace.clone(), quota.clone());
+    let status = tokio::task::spawn_blocking(move || {
+        calculate_usage(&storage, &resource_set, &namespace, &counted)
+    });
+    let status = status.await.map_err(|_| error::storage_unreadable())??;
     if quota["status"] == status {
         return Ok(true);
     }

@@ -30,11 +30,10 @@ pub(super) async fn sync(registry: &Registry, graph: &Graph, key: &str) -> Resul
         (resource, is_bound)
     } else {
         let pods = meta::builtin("", "v1", "pods");
-        let pods = registry.storage.list_decoded(
-            &registry.storage.snapshot(),
-            pods,
-            &metadata.namespace,
-        )?;
+        let pods =
+            registry
+                .storage
+                .list_decoded(&registry.storage.snapshot(), pods, &metadata.namespace);
         let mut is_claimed = false;
         for pod in pods {
             is_claimed = uses(&pod?, &metadata.name);

@@ -58,9 +58,6 @@ impl Handler {
         if info.query.contains("dryRun") {
             return Err(Status::bad_request("dryRun is not supported"));
         }
-        let permit = self
-            .flow_control
-            .stream_permit(self.classifier.flow(context, &auth.user))?;
         let mut request = Request {
             auth: auth.clone(),
             target: target.clone(),
@@ -84,6 +81,10 @@ impl Handler {
         if target.subresource == "proxy" {
             request.body = context.body.read().await?;
         }
+        let permit = self.flow_control.stream_permit(
+            self.classifier.flow(context, &auth.user),
+            request.body.len(),
+        )?;
         request.auth.revalidate(&self.storage).await?;
         context.is_forwarded = true;
         let response = match &*target.subresource {
@@ -105,10 +106,10 @@ impl Handler {
     ) -> Result<Response<Body>, Status> {
         let path = aggregated_path(&context.info)?;
         backend.check_available()?;
+        let body = context.body.read().await?;
         let permit = self
             .flow_control
-            .stream_permit(self.classifier.flow(context, &auth.user))?;
-        let body = context.body.read().await?;
+            .stream_permit(self.classifier.flow(context, &auth.user), body.len())?;
         auth.revalidate(&self.storage).await?;
         context.is_forwarded = true;
         let (info, headers) = (&context.info, self.forwarded_headers(context));

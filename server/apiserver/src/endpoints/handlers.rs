@@ -35,6 +35,9 @@ use crate::{flowcontrol, meta, response};
 /// The maximum size of a request body.
 const MAX_BODY_BYTES: usize = 3 * 1024 * 1024;
 
+/// The memory of a request that waits for its body.
+const REQUEST_OVERHEAD_BYTES: usize = 16 * 1024;
+
 /// The timeout for reading a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -76,6 +79,12 @@ impl Handler {
         let (query, headers) = (&info.query, &info.headers);
         if let Some(backend) = self.find_backend(&info.path).await {
             return Box::pin(self.forward_to_aggregated(context, auth, &backend)).await;
+        }
+        if info.is_read()
+            && !matches!(&info.path, Path::Resource(target) if target.subresource == "proxy")
+        {
+            // The connection would buffer a body that is never read.
+            context.body.incoming = None;
         }
         let target = match &info.path {
             Path::Resource(target) => target,
@@ -248,7 +257,11 @@ impl Handler {
                 false => Some(self.seat(&self.flow_control, &request, context).await?),
             };
             let budget = seat.as_ref().map(Seat::response_budget).unwrap_or_default();
-            return self.registry.watch(&request, budget, faults.cloned()).await;
+            let permit = budget.watch_permit(context.info.uri.query().map_or(0, str::len))?;
+            return self
+                .registry
+                .watch(&request, (budget, permit), faults.cloned())
+                .await;
         }
         // Read the body first, so that a slow client does not occupy a seat.
         if !context.info.is_read() {
@@ -259,11 +272,16 @@ impl Handler {
             self.storage.webhooks.for_resource(&request.resource),
             request.bulkhead.clone(),
         );
-        let seat = match (&bulkhead, &webhook) {
-            (Some(bulkhead), None) => self.seat(&bulkhead.flow_control, &request, context).await?,
-            (_, Some(webhook)) => flowcontrol::try_seat(&webhook.seats)?,
-            (None, None) => self.seat(&self.flow_control, &request, context).await?,
+        let flow_control = match (&bulkhead, &webhook) {
+            (_, Some(webhook)) => &webhook.flow_control,
+            (Some(bulkhead), None) => &bulkhead.flow_control,
+            (None, None) => &self.flow_control,
         };
+        let seat = self.seat(flow_control, &request, context).await?;
+        let _webhook_seat = webhook
+            .as_ref()
+            .map(|webhook| flowcontrol::try_seat(&webhook.seats))
+            .transpose()?;
         if self.storage.is_confidential(&request.resource) {
             context.audit_context.redact_errors();
         }
@@ -466,7 +484,8 @@ fn check_verb_supported(request: &Request) -> Result<(), Status> {
 }
 
 /// Reads a request body, subject to a size limit and a timeout.
-async fn read_body(body: RequestBody) -> Result<Bytes, Status> {
+async fn read_body(mut body: RequestBody) -> Result<Bytes, Status> {
+    body.keep_whole(REQUEST_OVERHEAD_BYTES);
     let collected =
         tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect());
     match collected.await {

@@ -35,6 +35,11 @@ const DEFAULT_SHARES: usize = 20;
 /// How many streams to kubelets, pods and extension API servers a flow may have open.
 const STREAMS_PER_FLOW: usize = 1024;
 
+/// How many watches a flow may have open, such as those of a DaemonSet on thousands of nodes. One with a long selector
+/// counts as several.
+const WATCHES_PER_FLOW: usize = 32_768;
+const WATCH_QUERY_UNIT_BYTES: usize = 256;
+
 /// How many requests with a large body run concurrently, each on a dedicated thread.
 pub(crate) const MAX_CONCURRENT_LARGE_REQUESTS: usize = 2;
 
@@ -131,6 +136,7 @@ struct Level {
 struct Flow {
     level: Arc<Level>,
     streams: Arc<Semaphore>,
+    watches: Arc<Semaphore>,
     queue: Arc<Semaphore>,
     seats: [Arc<Semaphore>; 5],
     response_budget: Arc<Semaphore>,
@@ -158,6 +164,19 @@ impl ResponseBudget {
         Some(BudgetPermit { _permit })
     }
 
+    /// Returns the permit for one more watch, which is not needed if the request is exempt.
+    pub(crate) fn watch_permit(
+        &self,
+        query_bytes: usize,
+    ) -> Result<Option<OwnedSemaphorePermit>, Status> {
+        let weight = u32::try_from(1 + query_bytes / WATCH_QUERY_UNIT_BYTES).unwrap_or(u32::MAX);
+        let permit = self
+            .0
+            .as_ref()
+            .map(|flow| flow.watches.clone().try_acquire_many_owned(weight));
+        permit.transpose().map_err(|_| too_many_requests())
+    }
+
     /// Returns the time slice that the watches of the flow share.
     pub(crate) fn pacer(&self) -> Pacer {
         self.0
@@ -166,17 +185,22 @@ impl ResponseBudget {
     }
 
     /// Charges watch events until they are sent. Returns `None` if the budget is exhausted: the events are already in
-    /// memory, so waiting would not help.
-    pub(crate) fn try_reserve_events(&self, bytes: Bytes) -> Option<Bytes> {
+    /// memory, so waiting would not help. `behind` is the size of those that wait behind them.
+    pub(crate) fn try_reserve_events(&self, bytes: Bytes, behind: usize) -> Option<Bytes> {
         let Some(flow) = &self.0 else {
             return Some(bytes);
         };
         let permit = flow
             .event_budget
             .clone()
-            .try_acquire_many_owned(kib(bytes.len()));
+            .try_acquire_many_owned(kib(bytes.len() + behind));
         Some(Bytes::from_owner(BytesWithPermit(bytes, permit.ok()?)))
     }
+}
+
+/// Returns how many requests one with a body of this size counts as.
+fn weight(bytes: usize) -> u32 {
+    u32::try_from(1 + bytes / WEIGHT_UNIT_BYTES).unwrap_or(u32::MAX)
 }
 
 fn kib(bytes: usize) -> u32 {
@@ -264,7 +288,7 @@ impl FlowControl {
             class,
             RequestClass::Write | RequestClass::LargeWrite | RequestClass::DeleteCollection
         ));
-        let weight = u32::try_from(1 + bytes / WEIGHT_UNIT_BYTES).unwrap_or(u32::MAX);
+        let weight = weight(bytes);
         let Some(id) = id else {
             return match try_seat(&self.exempt_seats[access]) {
                 Ok(seat) => Ok(seat),
@@ -289,7 +313,10 @@ impl FlowControl {
             queued.filter(|_| immediate.is_some() || queue_length.is_some() && shares > 0)
         else {
             drop(immediate);
-            sleep(REJECT_DELAY).await;
+            // A large body would stay in memory meanwhile.
+            if weight == 1 {
+                sleep(REJECT_DELAY).await;
+            }
             return Err(too_many_requests());
         };
         let acquire = async {
@@ -316,8 +343,14 @@ impl FlowControl {
     pub(crate) fn stream_permit(
         &self,
         id: Option<FlowId>,
+        body_bytes: usize,
     ) -> Result<Option<OwnedSemaphorePermit>, Status> {
-        let acquire = |id| self.flow(id).streams.clone().try_acquire_owned();
+        let acquire = |id| {
+            self.flow(id)
+                .streams
+                .clone()
+                .try_acquire_many_owned(weight(body_bytes))
+        };
         id.map(acquire).transpose().map_err(|_| too_many_requests())
     }
 
@@ -385,6 +418,7 @@ impl FlowControl {
         let flow = Arc::new(Flow {
             level: self.level(level),
             streams: Arc::new(Semaphore::new(STREAMS_PER_FLOW)),
+            watches: Arc::new(Semaphore::new(WATCHES_PER_FLOW)),
             queue: Arc::new(Semaphore::new(
                 queue_length.clamp(QUEUE_LENGTHS[0], QUEUE_LENGTHS[1]),
             )),
@@ -469,7 +503,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_user_has_one_large_write_and_a_limit_for_unread_events() {
+    async fn a_user_has_one_large_write_and_limits_for_watches_and_unread_events() {
         let (flow_control, user) = (
             FlowControl::default(),
             UserInfo::for_service_account("a", "u"),
@@ -481,10 +515,12 @@ mod tests {
         assert!(write().now_or_never().is_none());
         let (budget, event) = (seat.response_budget(), Bytes::from(vec![0; 1 << 20]));
         let mut existing: Vec<_> = (0..100)
-            .map_while(|_| budget.try_reserve_events(event.clone()))
+            .map_while(|_| budget.try_reserve_events(event.clone(), 0))
             .collect();
         assert_eq!(existing.len(), 64);
         existing.pop();
-        assert!(budget.try_reserve_events(event).is_some());
+        assert!(budget.try_reserve_events(event, 0).is_some());
+        let watches: Vec<_> = std::iter::from_fn(|| budget.watch_permit(65_535).ok()).collect();
+        assert_eq!(watches.len(), 128);
     }
 }

@@ -1,5 +1,7 @@
 //! Parses the path and the query of a request.
 
+use std::sync::Arc;
+
 use std::borrow::Cow;
 
 use http::Method;
@@ -157,7 +159,7 @@ fn target(group: &str, version: &str, rest: &[&str]) -> Path {
 
 /// The query parameters of a request.
 #[derive(Clone, Debug, Default)]
-pub struct Query(Vec<(String, String)>);
+pub struct Query(Arc<[(String, String)]>);
 
 impl Query {
     pub(crate) fn parse(query: Option<&str>) -> Self {
@@ -167,7 +169,7 @@ impl Query {
 
     pub(crate) fn encode(&self) -> String {
         form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(&self.0)
+            .extend_pairs(self.0.iter())
             .finish()
     }
 
@@ -179,8 +181,8 @@ impl Query {
 
     /// Replaces all values of a parameter with one value.
     pub(crate) fn set(&mut self, name: &str, value: String) {
-        self.0.retain(|(item, _)| item != name);
-        self.0.push((name.to_owned(), value));
+        let others = self.0.iter().filter(|(item, _)| item != name).cloned();
+        self.0 = others.chain([(name.to_owned(), value)]).collect();
     }
 
     /// Returns all values of a parameter.

@@ -1,20 +1,19 @@
 //! Response writers: serialize objects, lists and errors in the negotiated format.
 
+mod list;
 pub(crate) mod protobuf;
 mod readable;
 
 use std::io::Write as _;
-use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::printers;
-use holdfast_machinery::printers::TableConvertor;
 use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_net::body::{Body, BodyAborted};
 use http::header::{
@@ -24,10 +23,10 @@ use http::{HeaderValue, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
 
+pub(crate) use self::list::List;
 use crate::request::negotiation::{Encoding, MediaTypeOptions, Representation};
 use crate::storage;
-use crate::storage::list::YIELD_INTERVAL;
-use crate::storage::{KeyValue, Records, codec};
+use crate::storage::codec;
 
 /// A long list is sent in chunks of about this size.
 pub(crate) const CHUNK_SIZE: usize = 128 * 1024;
@@ -52,55 +51,13 @@ pub(crate) struct RestResponse {
 enum Content {
     /// JSON, which is transcoded if the client accepts protobuf.
     Json(Vec<u8>),
-    /// Chunks of protobuf.
-    Protobuf(Vec<Vec<u8>>),
-    /// A JSON list that is encoded while the client reads it.
-    ListChunks(ListChunks),
+    Protobuf(Vec<u8>),
+    /// A list that is encoded while the client reads it, and the memory that it holds.
+    Streamed(Chunks, usize),
 }
 
-/// Encodes a list of stored objects in chunks.
-struct ListChunks {
-    resource: Arc<ApiResource>,
-    /// Bytes that precede the next chunk.
-    head: Vec<u8>,
-    records: std::vec::IntoIter<KeyValue>,
-    is_first: bool,
-    is_done: bool,
-}
-
-impl Iterator for ListChunks {
-    type Item = Result<Vec<u8>, Status>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.is_done {
-            return None;
-        }
-        let mut chunk = std::mem::take(&mut self.head);
-        chunk.reserve(CHUNK_SIZE + CHUNK_SIZE / 8);
-        while chunk.len() < CHUNK_SIZE {
-            let Some(record) = self.records.next() else {
-                self.is_done = true;
-                chunk.extend_from_slice(b"]}");
-                break;
-            };
-            if !std::mem::take(&mut self.is_first) {
-                chunk.push(b',');
-            }
-
-            let written = codec::write_list_item(
-                &record.value,
-                record.mod_revision,
-                &self.resource,
-                &mut chunk,
-            );
-            if let Err(error) = written.map_err(codec::with_key(&record)) {
-                self.is_done = true;
-                return Some(Err(error));
-            }
-        }
-        Some(Ok(chunk))
-    }
-}
+/// The parts of a long body. Nothing may be read after an error.
+type Chunks = BoxStream<'static, Result<Vec<u8>, Status>>;
 
 impl RestResponse {
     fn new(code: StatusCode, content: Content) -> Self {
@@ -119,29 +76,16 @@ impl RestResponse {
     pub(crate) fn json_body(&self) -> Option<&[u8]> {
         match &self.content {
             Content::Json(json) => Some(json),
-            Content::Protobuf(_) | Content::ListChunks(_) => None,
+            Content::Protobuf(_) | Content::Streamed(..) => None,
         }
     }
 
     /// Returns the size that is charged to the response budget until the client has read it.
     pub(crate) fn budget_charge(&self) -> usize {
         match &self.content {
-            Content::Json(json) => json.len(),
-            Content::Protobuf(chunks) => chunks.iter().map(Vec::len).sum(),
-            Content::ListChunks(items) => {
-                let sizes = items
-                    .records
-                    .as_slice()
-                    .iter()
-                    .map(|record| record.value.size());
-                items.head.len() + sizes.sum::<usize>()
-            }
+            Content::Json(bytes) | Content::Protobuf(bytes) => bytes.len(),
+            Content::Streamed(_, held) => *held,
         }
-    }
-
-    /// Returns a response with a protobuf list in chunks.
-    pub(crate) fn protobuf_chunks(code: StatusCode, chunks: Vec<Vec<u8>>) -> Self {
-        Self::new(code, Content::Protobuf(chunks))
     }
 
     pub(crate) fn value(code: StatusCode, value: &Value) -> Self {
@@ -193,13 +137,19 @@ impl RestResponse {
     }
 
     pub(crate) fn into_response(self, output: &MediaTypeOptions) -> Response<Body> {
+        // The state of a compressor is large, so it is only for responses that the budget is charged for.
+        let accepts_gzip = output.accepts_gzip && self.budget_charge() >= MIN_COMPRESSED_BYTES;
+        let output = &MediaTypeOptions {
+            accepts_gzip,
+            ..output.clone()
+        };
         let is_for_people = matches!(output.encoding, Encoding::IndentedJson | Encoding::Yaml);
         let mut response = match self.content {
             Content::Json(json) if is_for_people => {
                 readable::object_response(self.code, json, output)
             }
-            Content::ListChunks(items) if is_for_people => {
-                readable::streamed_response(self.code, items, output)
+            Content::Streamed(chunks, _) if is_for_people => {
+                readable::streamed_response(self.code, chunks, output)
             }
             Content::Json(json) => match output
                 .is_protobuf()
@@ -209,16 +159,13 @@ impl RestResponse {
                 Some(bytes) => buffered_response(self.code, &protobuf::MEDIA, bytes, output),
                 None => buffered_response(self.code, &JSON, json, output),
             },
-            Content::Protobuf(chunks) if chunks.len() < 3 => {
-                buffered_response(self.code, &protobuf::MEDIA, chunks.concat(), output)
+            Content::Protobuf(bytes) => {
+                buffered_response(self.code, &protobuf::MEDIA, bytes, output)
             }
-            Content::Protobuf(chunks) => long_response(
-                self.code,
-                &protobuf::MEDIA,
-                chunks.into_iter().map(Ok),
-                output,
-            ),
-            Content::ListChunks(items) => long_response(self.code, &JSON, items, output),
+            Content::Streamed(chunks, _) if output.is_protobuf() => {
+                long_response(self.code, &protobuf::MEDIA, chunks, output)
+            }
+            Content::Streamed(chunks, _) => long_response(self.code, &JSON, chunks, output),
         };
         add_warnings(&mut response, &self.warnings);
         response
@@ -252,50 +199,56 @@ fn buffered_response(
     if !output.accepts_gzip || bytes.len() < MIN_COMPRESSED_BYTES {
         return bytes_response(code, media_type.clone(), bytes.into());
     }
-    let starts = (0..bytes.len()).step_by(CHUNK_SIZE);
-    let chunks =
-        starts.map(move |start| Ok(bytes[start..bytes.len().min(start + CHUNK_SIZE)].to_vec()));
-    long_response(code, media_type, chunks, output)
+    long_response(code, media_type, split(bytes), output)
+}
+
+/// Splits a buffer into chunks of about [`CHUNK_SIZE`]. It does not split a UTF-8 character.
+fn split(bytes: Vec<u8>) -> Chunks {
+    let mut start = 0;
+    let chunks = std::iter::from_fn(move || {
+        let mut end = bytes.len().min(start + CHUNK_SIZE);
+        end += bytes[end..]
+            .iter()
+            .take(3)
+            .take_while(|&byte| byte & 0xc0 == 0x80)
+            .count();
+        let chunk = &bytes[std::mem::replace(&mut start, end)..end];
+        (!chunk.is_empty()).then(|| Ok(chunk.to_vec()))
+    });
+    stream::iter(chunks).boxed()
 }
 
 /// Sends a long body. If the client accepts gzip, each chunk is compressed when the client is ready for it.
 fn long_response(
     code: StatusCode,
     media_type: &HeaderValue,
-    mut chunks: impl Iterator<Item = Result<Vec<u8>, Status>> + Send + 'static,
+    chunks: Chunks,
     output: &MediaTypeOptions,
 ) -> Response<Body> {
     if !output.accepts_gzip {
         return chunked_response(code, media_type, chunks);
     }
-    let mut encoder = Some(GzEncoder::new(Vec::new(), Compression::fast()));
-    let compressed = std::iter::from_fn(move || {
-        let Some(chunk) = chunks.next() else {
-            return Some(Ok(encoder
-                .take()?
-                .finish()
-                .expect("writing to a Vec cannot fail")));
-        };
-        let encoder = encoder.as_mut()?;
-        Some(chunk.map(|chunk| {
-            let written = encoder.write_all(&chunk).and_then(|()| encoder.flush());
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    let compressed = chunks
+        .map_ok(Some)
+        .chain(stream::iter([Ok(None)]))
+        .map_ok(move |chunk| {
+            let written = match chunk {
+                Some(chunk) => encoder.write_all(&chunk).and_then(|()| encoder.flush()),
+                None => encoder.try_finish(),
+            };
             written.expect("writing to a Vec cannot fail");
             std::mem::take(encoder.get_mut())
-        }))
-    });
-    let mut response = chunked_response(code, media_type, compressed);
+        });
+    let mut response = chunked_response(code, media_type, compressed.boxed());
     let headers = response.headers_mut();
     headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     response
 }
 
-fn chunked_response(
-    code: StatusCode,
-    media_type: &HeaderValue,
-    chunks: impl Iterator<Item = Result<Vec<u8>, Status>> + Send + 'static,
-) -> Response<Body> {
-    let frames = stream::iter(chunks).then(async |chunk| {
+fn chunked_response(code: StatusCode, media_type: &HeaderValue, chunks: Chunks) -> Response<Body> {
+    let frames = chunks.then(async |chunk| {
         // Compressed chunks may be too small to make the connection wait.
         tokio::task::yield_now().await;
         chunk
@@ -309,134 +262,6 @@ fn chunked_response(
     *response.status_mut() = code;
     set_headers(&mut response, media_type.clone());
     response
-}
-
-/// A list without its items.
-pub(crate) struct List<'a> {
-    pub(crate) resource: &'a Arc<ApiResource>,
-    pub(crate) revision: i64,
-    pub(crate) token: Option<String>,
-    pub(crate) remaining: Option<i64>,
-}
-
-impl List<'_> {
-    fn metadata(&self) -> Value {
-        let mut metadata = json!({ "resourceVersion": self.revision.to_string() });
-        if let Some(token) = &self.token {
-            metadata["continue"] = json!(token);
-        }
-        if let Some(remaining) = self.remaining {
-            metadata["remainingItemCount"] = json!(remaining);
-        }
-        metadata
-    }
-
-    /// Returns the list object without `items`.
-    pub(crate) fn to_value_without_items(&self) -> Value {
-        json!({
-            "kind": self.resource.list_kind(),
-            "apiVersion": self.resource.api_version(),
-            "metadata": self.metadata(),
-        })
-    }
-
-    /// Builds the response for stored objects, in the negotiated format.
-    pub(crate) async fn response(
-        &self,
-        records: Records,
-        output: &MediaTypeOptions,
-    ) -> Result<RestResponse, Status> {
-        match output.representation {
-            representation if output.is_protobuf() => {
-                self.protobuf_response(records, representation).await
-            }
-            Representation::Object => self.json_response(records),
-            Representation::Table | Representation::Metadata => {
-                let parse = |record: &KeyValue| {
-                    codec::decode(&record.value, record.mod_revision, self.resource)
-                        .map_err(codec::with_key(record))
-                };
-                let records: Vec<_> = records.collect();
-                self.decoded_response(&records, parse, output).await
-            }
-        }
-    }
-
-    /// Builds the JSON response for complete objects.
-    fn json_response(&self, records: Records) -> Result<RestResponse, Status> {
-        let mut items = ListChunks {
-            resource: self.resource.clone(),
-            head: open_array(&self.to_value_without_items(), "items"),
-            records: Vec::from_iter(records).into_iter(),
-            is_first: true,
-            is_done: false,
-        };
-        let first = items.next().unwrap_or_else(|| Ok(Vec::new()))?;
-        if items.is_done {
-            return Ok(RestResponse::json(StatusCode::OK, first));
-        }
-        items.head = first;
-        Ok(RestResponse::new(
-            StatusCode::OK,
-            Content::ListChunks(items),
-        ))
-    }
-
-    /// Builds the JSON response for objects that must be decoded. Only one is held in decoded form at a time.
-    pub(crate) async fn decoded_response<T>(
-        &self,
-        objects: &[T],
-        decode: impl Fn(&T) -> Result<Value, Status>,
-        output: &MediaTypeOptions,
-    ) -> Result<RestResponse, Status> {
-        let needs_list = output.representation == Representation::Table
-            && TableConvertor::needs_list(self.resource);
-        let list = objects.iter().filter(|_| needs_list).map(&decode);
-        let list: Vec<Value> = list.collect::<Result<_, _>>()?;
-        let rows = TableConvertor::new(self.resource, &list, output.include, output.now);
-        let mut json = match output.representation {
-            Representation::Object => open_array(&self.to_value_without_items(), "items"),
-            Representation::Table => {
-                let mut table = rows.table(Vec::new(), true, self.metadata());
-                table.as_object_mut().map(|table| table.remove("rows"));
-                open_array(&table, "rows")
-            }
-            Representation::Metadata => {
-                let list = json!({
-                    "kind": "PartialObjectMetadataList",
-                    "apiVersion": "meta.k8s.io/v1",
-                    "metadata": self.metadata(),
-                });
-                open_array(&list, "items")
-            }
-        };
-        let mut running_since = Instant::now();
-        for object in objects {
-            json.extend(match (output.representation, &decode(object)?) {
-                (Representation::Object, object) => codec::to_list_item(self.resource, object),
-                (Representation::Table, object) => codec::to_json(&rows.row(object)),
-                (Representation::Metadata, object) => {
-                    codec::to_json(&printers::partial_object_metadata(object))
-                }
-            });
-            json.push(b',');
-            if running_since.elapsed() >= YIELD_INTERVAL {
-                tokio::task::yield_now().await;
-                running_since = Instant::now();
-            }
-        }
-        json.pop_if(|last| *last == b',');
-        json.extend_from_slice(b"]}");
-        Ok(RestResponse::json(StatusCode::OK, json))
-    }
-}
-
-/// Serializes an object up to the opening bracket of an additional array field.
-fn open_array(object: &Value, field: &str) -> Vec<u8> {
-    let mut json = codec::to_json(object);
-    json.pop();
-    json.extend_from_slice(format!(",\"{field}\":[").as_bytes());
-    json
 }
 
 /// Returns the response for an error, as protobuf or as JSON.

@@ -1,11 +1,11 @@
 //! Responses that people read: indented JSON, and YAML.
 
+use futures_util::{StreamExt as _, stream};
 use holdfast_machinery::json::Value;
-use holdfast_machinery::meta::status::Status;
 use holdfast_net::body::Body;
 use http::{HeaderValue, Response, StatusCode};
 
-use super::{CHUNK_SIZE, JSON, buffered_response, chunked_response};
+use super::{CHUNK_SIZE, Chunks, JSON, buffered_response, chunked_response, split};
 use crate::request::negotiation::{Encoding, MediaTypeOptions};
 
 static YAML: HeaderValue = HeaderValue::from_static("application/yaml");
@@ -30,7 +30,7 @@ pub(super) fn object_response(
     output: &MediaTypeOptions,
 ) -> Response<Body> {
     if json.len() > CHUNK_SIZE {
-        return streamed_response(code, std::iter::once(Ok(json)), output);
+        return streamed_response(code, split(json), output);
     }
     let to_yaml = || serde_saphyr::to_string(&serde_json::from_slice::<Value>(&json).ok()?).ok();
     let yaml = (output.encoding == Encoding::Yaml).then(to_yaml).flatten();
@@ -41,7 +41,7 @@ pub(super) fn object_response(
 /// Indents JSON while the client reads it. This also serves for long YAML, of which JSON is a subset.
 pub(super) fn streamed_response(
     code: StatusCode,
-    chunks: impl Iterator<Item = Result<Vec<u8>, Status>> + Send + 'static,
+    chunks: Chunks,
     output: &MediaTypeOptions,
 ) -> Response<Body> {
     let is_yaml = output.encoding == Encoding::Yaml;
@@ -54,7 +54,7 @@ pub(super) fn streamed_response(
             }
         })
     });
-    let pieces = chunks.flat_map(|chunk| match chunk {
+    let pieces = chunks.map(|chunk| match chunk {
         Ok(chunk) => chunk
             .chunks(PIECE_SIZE)
             .map(|piece| Ok(piece.to_vec()))
@@ -65,7 +65,10 @@ pub(super) fn streamed_response(
     chunked_response(
         code,
         media_type(output),
-        pieces.map(move |piece| piece.map(|piece| indenter.indent(&piece))),
+        pieces
+            .flat_map(stream::iter)
+            .map(move |piece| piece.map(|piece| indenter.indent(&piece)))
+            .boxed(),
     )
 }
 

@@ -10,8 +10,8 @@ use holdfast_machinery::scheme::api_resource::ApiResource;
 
 use super::cacher::Cacher;
 use super::codec::{Encoded, StoredObject};
-use super::keys::{end_of_prefix, next_key};
 use super::lease_manager::LeaseManager;
+use super::list::TimeSlice;
 use super::{
     Compare, KeyRange, KeyValue, RangeRequest, RangeResponse, Snapshot, Storage, StorageError, Txn,
     WatchRequest, Watcher, codec,
@@ -21,9 +21,6 @@ use crate::{error, meta};
 
 /// How often to check whether this member has applied a revision.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The page size of scans that may cover very many objects.
-pub(crate) const PAGE_SIZE: i64 = 500;
 
 /// How long a read waits for a future revision.
 const FUTURE_REVISION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -210,34 +207,78 @@ impl StorageClient {
         snapshot: &Snapshot,
         resource: &'a ApiResource,
         namespace: &str,
-    ) -> Result<impl Iterator<Item = Result<Value, Status>> + use<'a>, Status> {
-        let records = self.list_prefix(snapshot, &resource.key(namespace, ""))?;
-        let parse = |record: KeyValue| codec::decode(&record.value, record.mod_revision, resource);
-        Ok(records.into_iter().map(parse))
+    ) -> impl Iterator<Item = Result<Value, Status>> + use<'a> {
+        let records = self.scan(snapshot, RangeRequest::prefix(&resource.key(namespace, "")));
+        records.map(|record| {
+            record.and_then(|record| codec::decode(&record.value, record.mod_revision, resource))
+        })
     }
 
-    /// Returns all objects with a key prefix.
+    /// Returns all objects with a key prefix at once. This is not for resources that tenants can create.
     pub(crate) fn list_prefix(
         &self,
         snapshot: &Snapshot,
         prefix: &str,
     ) -> Result<Vec<KeyValue>, Status> {
-        let request = RangeRequest {
-            key: Bytes::copy_from_slice(prefix.as_bytes()),
-            range_end: end_of_prefix(prefix),
-            ..RangeRequest::default()
-        };
-        Ok(self.range(snapshot, &request)?.records.collect())
+        self.scan(snapshot, RangeRequest::prefix(prefix)).collect()
+    }
+
+    /// Iterates over a range, with one page in memory. Ends after an error.
+    pub(crate) fn scan(
+        &self,
+        snapshot: &Snapshot,
+        range: RangeRequest,
+    ) -> impl Iterator<Item = Result<KeyValue, Status>> + use<> {
+        let (backend, snapshot) = (self.backend.clone(), snapshot.clone());
+        let (mut range, mut page) = (Some(range), Vec::new().into_iter());
+        std::iter::from_fn(move || {
+            if page.len() == 0 {
+                match backend.next_page(&snapshot, range.as_mut()?) {
+                    Ok(next) => page = next.into_iter(),
+                    Err(error) => {
+                        range = None;
+                        return Some(Err(error.into()));
+                    }
+                }
+            }
+            page.next().map(Ok)
+        })
+    }
+
+    /// Reads a page, and moves the start of the range past it.
+    pub(super) fn next_page(
+        &self,
+        snapshot: &Snapshot,
+        range: &mut RangeRequest,
+    ) -> Result<Vec<KeyValue>, Status> {
+        Ok(self.backend.next_page(snapshot, range)?)
+    }
+
+    /// Counts the keys of a range. At a past revision, this reads all of them.
+    pub(crate) async fn count(
+        &self,
+        snapshot: &Snapshot,
+        mut range: RangeRequest,
+    ) -> Result<i64, Status> {
+        if [0, snapshot.revision].contains(&range.revision) {
+            range.count_only = true;
+            return Ok(self.range(snapshot, &range)?.count);
+        }
+        let (mut count, mut slice) = (0, TimeSlice::start());
+        for record in self.scan(snapshot, range) {
+            record?;
+            count += 1;
+            slice.yield_if_used().await;
+        }
+        Ok(count)
     }
 
     /// Returns the first key with a prefix, whatever its value.
     pub(crate) fn first_key(&self, prefix: &str) -> Result<Option<Bytes>, Status> {
         let request = RangeRequest {
-            key: Bytes::copy_from_slice(prefix.as_bytes()),
-            range_end: end_of_prefix(prefix),
             limit: 1,
             keys_only: true,
-            ..RangeRequest::default()
+            ..RangeRequest::prefix(prefix)
         };
         Ok(self
             .range(&self.snapshot(), &request)?
@@ -246,50 +287,19 @@ impl StorageClient {
             .map(|record| record.key))
     }
 
-    /// Returns the objects with these keys at a revision.
-    pub(crate) fn get_many(
-        &self,
-        snapshot: &Snapshot,
-        keys: &[Bytes],
-        revision: i64,
-    ) -> Result<RangeResponse, Status> {
-        let mut records = Vec::with_capacity(keys.len());
-        for key in keys {
-            let request = RangeRequest {
-                key: key.clone(),
-                revision,
-                ..RangeRequest::default()
-            };
-            records.extend(self.range(snapshot, &request)?.records);
-        }
-        Ok(RangeResponse {
-            count: i64::try_from(records.len()).unwrap_or(i64::MAX),
-            records: Box::new(records.into_iter()),
-            has_more: false,
-        })
-    }
-
-    /// Visits all objects with a key prefix. Holds only one page in memory, and yields between pages.
+    /// Visits all objects with a key prefix. Holds only one page in memory, and yields regularly.
     pub(crate) async fn for_each(
         &self,
         snapshot: &Snapshot,
         prefix: &str,
         mut visit: impl FnMut(&KeyValue),
     ) -> Result<(), Status> {
-        let mut request = RangeRequest {
-            key: Bytes::copy_from_slice(prefix.as_bytes()),
-            range_end: end_of_prefix(prefix),
-            limit: PAGE_SIZE,
-            ..RangeRequest::default()
-        };
-        loop {
-            let found = self.range(snapshot, &request)?;
-            match found.records.inspect(&mut visit).reduce(|_, next| next) {
-                Some(last) if found.has_more => request.key = next_key(&last.key),
-                _ => return Ok(()),
-            }
-            tokio::task::yield_now().await;
+        let mut slice = TimeSlice::start();
+        for record in self.scan(snapshot, RangeRequest::prefix(prefix)) {
+            visit(&record?);
+            slice.yield_if_used().await;
         }
+        Ok(())
     }
 
     /// Returns whether the compares of a transaction hold in the local replica.
@@ -325,11 +335,16 @@ impl StorageClient {
     }
 
     /// Returns the lease for an object that expires after about `ttl` seconds.
-    pub(crate) async fn lease(&self, ttl: i64) -> Result<i64, Status> {
+    pub(crate) async fn lease(&self, ttl: i64, object: &Encoded) -> Result<i64, Status> {
         let exists = |id| self.backend.lease_exists(id);
         let grant = |ttl| self.grant(ttl);
         self.leases
-            .get(ttl, self.backend.monotonic_now(), exists, grant)
+            .get(
+                (ttl, object.size()),
+                self.backend.monotonic_now(),
+                exists,
+                grant,
+            )
             .await
     }
 

@@ -11,7 +11,8 @@ use holdfast_machinery::serializer::decode::{MAX_DEPTH, is_within};
 
 use super::client::StorageClient;
 use super::codec::{Encoded, Object, StoredObject};
-use super::{Event, Records, codec};
+use super::{Event, KeyValue, codec};
+use crate::webhook::MAX_EVENT_BYTES;
 
 /// The timeout of one webhook call.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,15 +43,13 @@ impl StorageClient {
     pub(crate) async fn convert_records(
         &self,
         resource: &ApiResource,
-        records: Records,
-    ) -> Result<Records, Status> {
+        records: &mut [KeyValue],
+    ) -> Result<(), Status> {
         let Some(webhook) = resource.webhook() else {
-            return Ok(records);
+            return Ok(());
         };
-        let mut records: Vec<_> = records.collect();
         let values = records.iter_mut().map(|record| &mut record.value).collect();
-        Box::pin(self.convert(webhook, resource, values)).await?;
-        Ok(Box::new(records.into_iter()))
+        Box::pin(self.convert(webhook, resource, values)).await
     }
 
     /// Converts the values in events to the version of `resource`. Afterwards, a deletion has its previous value,
@@ -71,7 +70,17 @@ impl StorageClient {
         let values = events.iter_mut();
         let values = values
             .flat_map(|event| std::iter::once(&mut event.kv.value).chain(&mut event.prev_value));
-        let values = values.filter(|value| value.size() > 0).collect();
+        let api_version = resource.api_version();
+        let values: Vec<_> = values
+            .filter(|value| value.size() > 0 && !codec::is_in_version(value, &api_version))
+            .collect();
+        let bytes = u32::try_from(values.iter().map(|value| value.size()).sum::<usize>())
+            .unwrap_or(u32::MAX);
+        let client = self.webhooks.get(&webhook["clientConfig"]);
+        let _permit = client
+            .event_bytes
+            .acquire_many(bytes.min(MAX_EVENT_BYTES))
+            .await;
         Box::pin(self.convert(webhook, resource, values)).await
     }
 

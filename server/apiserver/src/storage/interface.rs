@@ -9,7 +9,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use super::codec::Encoded;
+use super::keys::{end_of_prefix, next_key};
 use super::{StorageError, Txn};
+
+/// The size of a page of a scan.
+pub const PAGE_BYTES: usize = 2 << 20;
 
 /// A replicated MVCC key-value store with a replica in this process.
 ///
@@ -19,12 +23,19 @@ pub trait Storage: Send + Sync {
     /// Returns the latest state that this member has applied. It may be stale.
     fn snapshot(&self) -> Snapshot;
 
-    /// Reads a range of keys from a snapshot.
+    /// Reads a range of keys from a snapshot, all at once. Use [`Storage::page`] if it may be large.
     fn range(
         &self,
         snapshot: &Snapshot,
         request: &RangeRequest,
     ) -> Result<RangeResponse, StorageError>;
+
+    /// Reads the first keys of a range: up to the limit and [`PAGE_BYTES`], but at least one if there is any.
+    fn page(
+        &self,
+        snapshot: &Snapshot,
+        request: &RangeRequest,
+    ) -> Result<Vec<KeyValue>, StorageError>;
 
     /// Returns the create revision and the mod revision of a key, without reading its value.
     fn revisions(&self, snapshot: &Snapshot, key: &str) -> Option<(i64, i64)>;
@@ -86,6 +97,21 @@ pub trait Storage: Send + Sync {
     fn monotonic_now(&self) -> Duration;
 }
 
+impl dyn Storage + '_ {
+    /// Reads a page, and moves the start of the range past it. An empty page means the end of the range.
+    pub fn next_page(
+        &self,
+        snapshot: &Snapshot,
+        range: &mut RangeRequest,
+    ) -> Result<Vec<KeyValue>, StorageError> {
+        let page = self.page(snapshot, range)?;
+        if let Some(last) = page.last() {
+            range.key = next_key(&last.key);
+        }
+        Ok(page)
+    }
+}
+
 /// A consistent, immutable state of the store.
 #[derive(Clone)]
 pub struct Snapshot {
@@ -141,9 +167,19 @@ pub struct RangeRequest {
     pub count_only: bool,
 }
 
-/// Key-value pairs in key order. An implementation can convert each one when it is consumed, so that a long list
-/// loads every object into the CPU cache only once.
-pub type Records = Box<dyn DoubleEndedIterator<Item = KeyValue> + Send + Sync>;
+impl RangeRequest {
+    /// Returns a request for all keys with a prefix.
+    pub fn prefix(prefix: &str) -> Self {
+        Self {
+            key: Bytes::copy_from_slice(prefix.as_bytes()),
+            range_end: end_of_prefix(prefix),
+            ..Self::default()
+        }
+    }
+}
+
+/// Key-value pairs in key order.
+pub type Records = Box<dyn Iterator<Item = KeyValue> + Send + Sync>;
 
 /// The result of a [`RangeRequest`].
 pub struct RangeResponse {
@@ -151,8 +187,6 @@ pub struct RangeResponse {
     pub records: Records,
     /// The number of keys in the range, regardless of the limit.
     pub count: i64,
-    /// Whether the limit cut off any keys.
-    pub has_more: bool,
 }
 
 /// The keys of a watch.

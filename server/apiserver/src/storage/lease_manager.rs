@@ -13,6 +13,9 @@ const REUSE_SECONDS: u32 = 60;
 /// The maximum number of objects per lease. They are all deleted together when it expires.
 const MAX_OBJECTS_PER_LEASE: usize = 1000;
 
+/// A large object counts once more for each time this size, because watches hold a whole revision in memory.
+const WEIGHT_UNIT_BYTES: usize = 4096;
+
 /// Tracks the lease that new objects are attached to.
 #[derive(Default)]
 pub(crate) struct LeaseManager {
@@ -34,7 +37,7 @@ impl LeaseManager {
     /// exists, and `grant` grants one with the given TTL.
     pub(crate) async fn get<E, G>(
         &self,
-        ttl: i64,
+        (ttl, bytes): (i64, usize),
         now: Duration,
         exists: impl Fn(i64) -> bool,
         grant: impl FnOnce(i64) -> G,
@@ -42,14 +45,20 @@ impl LeaseManager {
     where
         G: Future<Output = Result<i64, E>>,
     {
-        let id = self.select(ttl, now, exists);
+        let id = self.select(ttl, 1 + bytes / WEIGHT_UNIT_BYTES, now, exists);
         let granted = id
             .get_or_try_init(|| grant(ttl + i64::from(REUSE_SECONDS)))
             .await;
         granted.copied()
     }
 
-    fn select(&self, ttl: i64, now: Duration, exists: impl Fn(i64) -> bool) -> Arc<OnceCell<i64>> {
+    fn select(
+        &self,
+        ttl: i64,
+        weight: usize,
+        now: Duration,
+        exists: impl Fn(i64) -> bool,
+    ) -> Arc<OnceCell<i64>> {
         let mut current = self.current.lock();
         let existing = current.as_mut().filter(|existing| {
             let is_alive = existing.id.get().is_none_or(|id| exists(*id));
@@ -59,14 +68,14 @@ impl LeaseManager {
                 && is_alive
         });
         if let Some(existing) = existing {
-            existing.objects += 1;
+            existing.objects += weight;
             return existing.id.clone();
         }
         let id = Arc::new(OnceCell::new());
         *current = Some(SharedLease {
             ttl,
             reuse_until: now + Duration::from_secs(REUSE_SECONDS.into()),
-            objects: 1,
+            objects: weight,
             id: id.clone(),
         });
         id
@@ -84,7 +93,7 @@ mod tests {
             Ok::<_, ()>(next)
         };
         let now = Duration::from_secs(second);
-        let lease = leases.get(ttl, now, |_| exists, grant).await;
+        let lease = leases.get((ttl, 0), now, |_| exists, grant).await;
         lease.unwrap()
     }
 
@@ -103,9 +112,29 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn few_large_objects_fill_a_lease() {
+        let (leases, mut ids) = (LeaseManager::default(), Vec::new());
+        for next in 0..6 {
+            let lease = leases.get(
+                (5, 1 << 20),
+                Duration::ZERO,
+                |_| true,
+                |_| async move { Ok::<_, ()>(next) },
+            );
+            ids.push(lease.await.unwrap());
+        }
+        assert_eq!(ids, [0, 0, 0, 0, 4, 4]);
+    }
+
+    #[tokio::test]
     async fn failed_grant_is_retried_by_the_next_object() {
         let leases = LeaseManager::default();
-        let failed = leases.get(5, Duration::ZERO, |_| true, |_| async { Err("no leader") });
+        let failed = leases.get(
+            (5, 0),
+            Duration::ZERO,
+            |_| true,
+            |_| async { Err("no leader") },
+        );
         assert_eq!(failed.await, Err("no leader"));
         assert_eq!(get(&leases, 5, 0, true, 7).await, 7);
         assert_eq!(get(&leases, 5, 0, true, 8).await, 7);

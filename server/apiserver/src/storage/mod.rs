@@ -2,7 +2,7 @@
 //!
 //! - `interface`, `txn`: the trait and its types. `client`: the operations that the rest of the crate uses.
 //! - [`keys`]: the key layout. [`codec`]: the only module that reads or writes stored bytes.
-//! - `list`, `predicate`: filtered lists. `cacher`: shared dispatch of watch events. `reflector`: in-memory mirrors.
+//! - `list`, `predicate`: the cursor of lists, and its filter. `cacher`: shared dispatch of watch events. `reflector`: in-memory mirrors.
 //! - [`encryption`]: encryption at rest.
 //! - `conversion`: CRD conversion webhooks. `lease_manager`: leases for objects with a TTL.
 
@@ -23,7 +23,7 @@ pub(crate) mod txn;
 
 pub use self::errors::StorageError;
 pub use self::interface::{
-    Event, KeyRange, KeyValue, KeyVersion, RangeRequest, RangeResponse, Records, Snapshot, Storage,
-    WatchClosed, WatchRequest, WatchResponse, Watcher,
+    Event, KeyRange, KeyValue, KeyVersion, PAGE_BYTES, RangeRequest, RangeResponse, Records,
+    Snapshot, Storage, WatchClosed, WatchRequest, WatchResponse, Watcher,
 };
 pub use self::txn::{Compare, Op, Txn};

@@ -1,6 +1,7 @@
 //! Validating and mutating admission policies, and their bindings.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bumpalo::Bump;
 
@@ -338,7 +339,7 @@ impl Binding {
 }
 
 /// Returns the resource that a `paramKind` names.
-pub fn find_param_kind<'a>(scheme: &'a Scheme, param_kind: &Value) -> Option<&'a ApiResource> {
+pub fn find_param_kind<'a>(scheme: &'a Scheme, param_kind: &Value) -> Option<&'a Arc<ApiResource>> {
     let api_version = param_kind["apiVersion"].text();
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let found = scheme.find_kind(group, version, param_kind["kind"].text())?;
@@ -365,9 +366,10 @@ pub fn check_types(spec: &Value, scheme: &Scheme) -> Value {
                     && has("resources", &resource.plural)
             })
     };
-    let params = spec["paramKind"]
-        .is_object()
-        .then(|| find_param_kind(scheme, &spec["paramKind"]).map_or_else(DeclType::any, decl_type));
+    let params = spec["paramKind"].is_object().then(|| {
+        find_param_kind(scheme, &spec["paramKind"])
+            .map_or_else(DeclType::any, |kind| decl_type(kind))
+    });
     let named = scheme.all().iter().filter(|resource| is_named(resource));
     let compilers: BTreeMap<_, _> = named
         .take(MAX_CHECKED_KINDS)

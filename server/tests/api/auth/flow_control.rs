@@ -79,7 +79,7 @@ fn a_user_who_reads_no_responses_gets_429() {
 }
 
 #[test]
-fn an_unread_collection_is_charged_at_its_full_size() {
+fn an_unread_collection_is_charged_for_all_that_it_buffers() {
     let api = Api::start();
     let tenant = api.account("tenant");
     api.create(

@@ -13,10 +13,9 @@ use crate::meta;
 use crate::options::load_file;
 use crate::storage::RangeRequest;
 use crate::storage::codec::StoredObject;
-use crate::storage::keys::end_of_prefix;
 
 /// How many existing pods are checked when the enforced standard of a namespace changes.
-const MAX_CHECKED_PODS: i64 = 3000;
+const MAX_CHECKED_PODS: usize = 3000;
 
 const FLAG: &str = "admission-control-config-file";
 
@@ -201,19 +200,16 @@ pub(in crate::admission) async fn check_existing_pods(
         return Ok(());
     }
     let pods = meta::builtin("", "v1", "pods");
-    let prefix = pods.key(attrs.name, "");
-    let request = RangeRequest {
-        range_end: end_of_prefix(&prefix),
-        key: prefix.into(),
-        limit: MAX_CHECKED_PODS,
-        ..RangeRequest::default()
-    };
-    let found = storage.range(&storage.snapshot(), &request)?;
+    let (snapshot, range) = (
+        storage.snapshot(),
+        RangeRequest::prefix(&pods.key(attrs.name, "")),
+    );
+    let count = storage.count(&snapshot, range.clone()).await?;
     // The first pod and the number of pods, by what they violate.
     let mut violators: BTreeMap<String, (String, usize)> = BTreeMap::new();
-    for record in found.records {
+    for record in storage.scan(&snapshot, range).take(MAX_CHECKED_PODS) {
         tokio::task::yield_now().await;
-        let pod = StoredObject::from(record).decode_object(pods)?.value;
+        let pod = StoredObject::from(record?).decode_object(pods)?.value;
         let reasons: Vec<_> = new
             .violations(&pod)
             .iter()
@@ -232,8 +228,7 @@ pub(in crate::admission) async fn check_existing_pods(
         }
     }
     let warnings = &mut chain.notes.warnings;
-    if found.has_more {
-        let count = found.count;
+    if count > MAX_CHECKED_PODS as i64 {
         warnings.push(format!("new PodSecurity enforce level only checked against the first {MAX_CHECKED_PODS} of {count} existing pods"));
     }
     if !violators.is_empty() {

@@ -10,8 +10,10 @@ use holdfast_machinery::budget;
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 
-use crate::admission::{Admission, Chain};
+use crate::admission::Chain;
+use crate::discovery::ResourceSet;
 use crate::meta;
+use crate::storage::client::StorageClient;
 use crate::storage::codec;
 
 /// Charges a write to every quota of the namespace.
@@ -35,7 +37,7 @@ pub(in crate::admission) fn validate(
     let quotas = meta::builtin("", "v1", "resourcequotas");
     for quota in admission
         .storage
-        .list_decoded(&admission.storage.snapshot(), quotas, namespace)?
+        .list_decoded(&admission.storage.snapshot(), quotas, namespace)
     {
         let mut quota = quota?;
         if !resourcequota::tracks(&quota, resource) {
@@ -44,7 +46,12 @@ pub(in crate::admission) fn validate(
         let revision = meta::field(&quota, "resourceVersion").parse().unwrap_or(0);
         let mut admitted = resourcequota::admit(&quota, resource, old, object);
         if matches!(admitted, Err(QuotaError::StatusUnknown(_))) {
-            quota["status"] = calculate_usage(admission, namespace, &quota)?;
+            quota["status"] = calculate_usage(
+                &admission.storage,
+                &admission.resource_sets.current(),
+                namespace,
+                &quota,
+            )?;
             admitted = resourcequota::admit(&quota, resource, old, object);
         }
         match admitted {
@@ -64,13 +71,13 @@ pub(in crate::admission) fn validate(
 
 /// Computes the status of a quota from all objects in its namespace.
 pub(crate) fn calculate_usage(
-    admission: &Admission,
+    storage: &StorageClient,
+    resource_set: &ResourceSet,
     namespace: &str,
     quota: &Value,
 ) -> Result<Value, Status> {
-    let snapshot = admission.storage.snapshot();
+    let snapshot = storage.snapshot();
     let mut seen = BTreeSet::new();
-    let resource_set = admission.resource_sets.current();
     // A resource that is served in two versions is stored only once.
     let resources = resource_set.scheme.all().iter();
     let resources = resources.filter(|resource| {
@@ -82,9 +89,8 @@ pub(crate) fn calculate_usage(
     let mut found = Vec::new();
     for resource in &resources {
         found.push(
-            admission
-                .storage
-                .list_decoded(&snapshot, resource, namespace)?
+            storage
+                .list_decoded(&snapshot, resource, namespace)
                 .map(move |object| (&**resource, object)),
         );
     }

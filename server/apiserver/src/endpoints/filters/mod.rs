@@ -151,10 +151,11 @@ impl Handler {
             .await
         };
         result.unwrap_or_else(|panicked| {
-let user = context.user.as_ref().map_or("", |user| &user.name);
-tracing::error!(verb = %context.info.verb, path = context.info.uri.path(), user, "a request caused a panic");
-Err(Status::internal_error(&panicked.to_string()))
-})
+            let user = context.user.as_ref().map_or("", |user| &user.name);
+            let (verb, path) = (&*context.info.verb, context.info.uri.path());
+            tracing::error!(verb, path, user, "a request caused a panic");
+            Err(Status::internal_error(&panicked.to_string()))
+        })
     }
 
     async fn run_filters(

@@ -43,7 +43,7 @@ impl Classifier {
         let list = |plural| {
             let resource = meta::builtin("flowcontrol.apiserver.k8s.io", "v1", plural);
             storage
-                .list_decoded(&snapshot, resource, "")?
+                .list_decoded(&snapshot, resource, "")
                 .collect::<Result<Vec<_>, _>>()
         };
         let schemas = FlowSchemas::new(list("flowschemas")?, &list("prioritylevelconfigurations")?);

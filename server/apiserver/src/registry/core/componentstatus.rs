@@ -38,9 +38,7 @@ impl Registry {
                 .into_iter()
                 .filter(|item| selector.matches(item))
                 .collect();
-            return list
-                .decoded_response(&found, |item| Ok(item.clone()), &request.output)
-                .await;
+            return Ok(list.decoded_response(&found, &request.output));
         }
         if request.target.name != "etcd-0" {
             return Err(Status::not_found(request.object_ref()));

@@ -188,7 +188,7 @@ impl Registry {
         let mut found = Vec::new();
         for slice in self
             .storage
-            .list_decoded(&self.storage.snapshot(), slices, namespace)?
+            .list_decoded(&self.storage.snapshot(), slices, namespace)
         {
             let slice = slice?;
             let port = slice["ports"]

@@ -441,7 +441,7 @@ fn select_range<T>(
         &registry.storage,
         meta::builtin("networking.k8s.io", "v1", "servicecidrs"),
     );
-    for object in storage.list_decoded(&storage.snapshot(), resource, "")? {
+    for object in storage.list_decoded(&storage.snapshot(), resource, "") {
         let object = object?;
         let ranges = object["spec"]["cidrs"]
             .items()

@@ -6,7 +6,7 @@ use holdfast_machinery::admission::Operation;
 use holdfast_machinery::admission::podsecurity::forbid_privileged;
 use holdfast_machinery::apiextensions::{validate_cel_rules, without_conversion};
 use holdfast_machinery::json::{Value, json};
-use holdfast_machinery::meta::status::Status;
+use holdfast_machinery::meta::status::{ErrorType, FieldError, Status};
 use holdfast_machinery::scheme::api_resource::ApiResource;
 use holdfast_machinery::scheme::defaulting;
 use holdfast_machinery::validation;
@@ -19,6 +19,9 @@ use crate::registry::{Registry, strategy_for};
 use crate::request::Request;
 use crate::storage::Txn;
 use crate::storage::codec::Object;
+
+/// Upstream does not limit the names of some kinds, such as Events. Every member keeps all keys in memory.
+const MAX_NAME_BYTES: usize = 1024;
 
 impl Registry {
     /// Plans the creation of an object that already has its defaults and `managedFields`. Unless `is_caught_up`, only
@@ -73,6 +76,13 @@ impl Registry {
         }
         if !self.auth_options.allow_privileged {
             errors.extend(forbid_privileged(resource, object));
+        }
+        if errors.is_empty() && name.len() > MAX_NAME_BYTES {
+            errors.push(FieldError::new(
+                "metadata.name",
+                ErrorType::TooLong,
+                format!("may not be more than {MAX_NAME_BYTES} bytes"),
+            ));
         }
         if !errors.is_empty() {
             return Err(meta::invalid(resource, &name, &errors));

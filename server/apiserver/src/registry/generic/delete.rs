@@ -20,7 +20,7 @@ use crate::request::{Request, negotiation, options, type_mismatch};
 use crate::response::{List, RestResponse};
 use crate::storage::Txn;
 use crate::storage::codec::Object;
-use crate::storage::list::ListQuery;
+use crate::storage::list::{ListQuery, TimeSlice};
 
 const ORPHAN: &str = "orphan";
 const FOREGROUND: &str = "foregroundDeletion";
@@ -191,9 +191,13 @@ impl Registry {
             revision: snapshot.revision,
             limit: 0,
         };
-        let (records, _) = self.storage.list_matching(&snapshot, &query).await?;
-        let mut single = request.clone();
-        for record in &records {
+        let listed = self.storage.list(&snapshot, &query).await?;
+        drop(snapshot);
+        let (mut single, mut cursor, mut slice) =
+            (request.clone(), listed.clone(), TimeSlice::start());
+        while let Some(record) = cursor.next().await? {
+            // A dry run never waits.
+            slice.yield_if_used().await;
             single.target.name = String::from_utf8_lossy(&record.key[prefix.len()..]).into_owned();
             match self.write(&single, Mutation::Delete(delete_options)).await {
                 Ok(_) => {}
@@ -204,13 +208,12 @@ impl Registry {
         }
         let list = List {
             resource,
-            revision: snapshot.revision,
+            revision: query.revision,
             token: None,
             remaining: None,
         };
         // As in kube-apiserver, the response has the objects as they were listed.
-        let records = Box::new(records.into_iter());
-        let mut response = list.response(records, &request.output).await?;
+        let mut response = list.response(listed, &request.output).await?;
         response.warnings.extend(delete_options.warning(resource));
         Ok(response)
     }
@@ -230,7 +233,7 @@ impl Registry {
         check_preconditions(&request.resource, &old.value, delete_options)?;
         strategy_for(&request.resource).validate_delete(self, &request.resource, &old.value)?;
         if delete_options.is_eviction {
-            charge_disruption_budget(self, &old.value, txn)?;
+            Box::pin(charge_disruption_budget(self, &old.value, txn)).await?;
         } else {
             let (attrs, mut none) = (
                 chain.attributes(Operation::Delete, Some(old)),

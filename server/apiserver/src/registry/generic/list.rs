@@ -2,7 +2,6 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::{ErrorType, FieldError, Reason, Status};
 
@@ -11,9 +10,7 @@ use crate::error;
 use crate::registry::Registry;
 use crate::request::Request;
 use crate::response::{List, RestResponse};
-use crate::storage::keys::end_of_prefix;
 use crate::storage::list::ListQuery;
-use crate::storage::{RangeRequest, Records};
 
 impl Registry {
     /// Handles a list.
@@ -53,46 +50,42 @@ impl Registry {
         self.authorize_history(request, &snapshot, revision)
             .await
             .map_err(map_expired)?;
-        let (mut records, has_more, remaining) = if predicate.selector.is_everything() {
-            let range = RangeRequest {
-                key: Bytes::copy_from_slice(from.key.as_bytes()),
-                range_end: end_of_prefix(&prefix),
-                revision,
-                limit,
-                ..RangeRequest::default()
-            };
-            let found = self.storage.range(&snapshot, &range);
-            let found = found.map_err(map_expired)?;
-            let records = self.storage.convert_records(resource, found.records);
-            let remaining = found.has_more.then_some(found.count - limit);
-            (records.await?, found.has_more, remaining)
-        } else {
-            let query = ListQuery {
-                resource,
-                namespace: &request.target.namespace,
-                predicate: &predicate,
-                from: &from.key,
-                revision,
-                limit,
-            };
-            let (records, has_more) = self
-                .storage
-                .list_matching(&snapshot, &query)
-                .await
-                .map_err(map_expired)?;
-            (Box::new(records.into_iter()) as Records, has_more, None)
+        let query = ListQuery {
+            resource,
+            namespace: &request.target.namespace,
+            predicate: &predicate,
+            from: &from.key,
+            revision,
+            limit,
         };
-        let last = has_more.then(|| records.next_back()).flatten();
+        let mut cursor = self
+            .storage
+            .list(&snapshot, &query)
+            .await
+            .map_err(map_expired)?;
+        // A page of large objects ends before the limit, which the API allows.
+        let has_more = limit > 0 && cursor.truncate();
+        let total = match from.remaining {
+            _ if !has_more || !predicate.selector.is_everything() => None,
+            Some(total) => Some(total),
+            None => Some(
+                self.storage
+                    .count(&snapshot, query.range())
+                    .await
+                    .map_err(map_expired)?,
+            ),
+        };
+        drop(snapshot);
+        let page = cursor.buffered();
+        let remaining = total.map(|total| total.saturating_sub(page.len() as i64).max(1));
+        let last = page.back().filter(|_| has_more);
         let list = List {
             resource,
             revision,
-            token: last
-                .as_ref()
-                .map(|last| continue_token(&last.key, revision, &prefix)),
+            token: last.map(|last| continue_token(&last.key, revision, remaining, &prefix)),
             remaining,
         };
-        list.response(Box::new(records.chain(last)), &request.output)
-            .await
+        list.response(cursor, &request.output).await
     }
 }
 
@@ -101,6 +94,8 @@ struct ListStart {
     key: String,
     freshness: Freshness,
     exact_revision: Option<i64>,
+    /// The number of objects from the key on, if the previous page has counted them.
+    remaining: Option<i64>,
 }
 
 impl ListStart {
@@ -118,6 +113,7 @@ impl ListStart {
             key: resource.key(&request.target.namespace, ""),
             freshness,
             exact_revision,
+            remaining: None,
         })
     }
 
@@ -149,6 +145,7 @@ impl ListStart {
                 Freshness::MostRecent
             },
             exact_revision: (revision > 0).then_some(revision),
+            remaining: token["remaining"].as_i64(),
         })
     }
 }
@@ -206,9 +203,12 @@ fn validate_continue(request: &Request) -> Result<(), Status> {
     }
 }
 
-fn continue_token(last: &[u8], revision: i64, prefix: &str) -> String {
+fn continue_token(last: &[u8], revision: i64, remaining: Option<i64>, prefix: &str) -> String {
     let last = String::from_utf8_lossy(last.get(prefix.len()..).unwrap_or_default());
-    let token = json!({ "v": "meta.k8s.io/v1", "rv": revision, "start": format!("{last}\0") });
+    let mut token = json!({ "v": "meta.k8s.io/v1", "rv": revision, "start": format!("{last}\0") });
+    if let Some(remaining) = remaining {
+        token["remaining"] = json!(remaining);
+    }
     URL_SAFE_NO_PAD.encode(token.to_string())
 }
 

@@ -472,11 +472,9 @@ impl Registry {
                     meta::field(&event, "namespace"),
                     meta::field(&event, "name"),
                 );
-                let lease = self.storage.lease(events.ttl).await?;
-                txn.put(&key, codec::encode(events, &event), lease);
-            }
-            if resource.ttl > 0 {
-                lease = self.storage.lease(resource.ttl).await?;
+                let encoded = codec::encode(events, &event);
+                let lease = self.storage.lease(events.ttl, &encoded).await?;
+                txn.put(&key, encoded, lease);
             }
             let mut encoded = self.storage.encode(resource, object).await?;
             // An object that is too large with `managedFields` is stored without them, except by an apply, which needs
@@ -486,6 +484,9 @@ impl Registry {
             {
                 object.managed_fields = "".into();
                 encoded = self.storage.encode(resource, object).await?;
+            }
+            if resource.ttl > 0 {
+                lease = self.storage.lease(resource.ttl, &encoded).await?;
             }
             txn.put(&plan.key, encoded.clone(), lease);
             stored = Some(encoded);

@@ -17,7 +17,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::get;
@@ -32,12 +32,10 @@ use crate::storage::cacher::Subscription;
 use crate::storage::cacher::batch::{Batch, begin_line, end_line};
 use crate::storage::client::StorageClient;
 use crate::storage::codec::Encoded;
-use crate::storage::list::{ListQuery, YIELD_INTERVAL, selected_node};
+use crate::storage::list::{Cursor, ListQuery, YIELD_INTERVAL, selected_node};
 use crate::storage::predicate::SelectionPredicate;
 use crate::storage::protobuf::ObjectEncoder;
-use crate::storage::{
-    Event, KeyRange, KeyValue, WatchClosed, WatchRequest, WatchResponse, Watcher, codec,
-};
+use crate::storage::{Event, KeyRange, WatchClosed, WatchRequest, WatchResponse, Watcher, codec};
 use crate::{error, meta, response};
 
 /// The time between two bookmarks.
@@ -97,13 +95,14 @@ impl DedicatedWatch {
 
 /// The initial events of a watch. They are encoded as the client reads.
 struct InitialEvents {
-    records: std::vec::IntoIter<KeyValue>,
+    records: Cursor,
     ends_with_bookmark: bool,
     _permit: Option<BudgetPermit>,
 }
 
 /// The state of a watch.
 struct Watch {
+    _permit: Option<OwnedSemaphorePermit>,
     initial: Option<InitialEvents>,
     source: Source,
     /// The prefix of all watched keys.
@@ -139,7 +138,7 @@ impl Registry {
     pub(crate) async fn watch(
         &self,
         request: &Request,
-        budget: ResponseBudget,
+        (budget, permit): (ResponseBudget, Option<OwnedSemaphorePermit>),
         faults: Option<Arc<FaultInjector>>,
     ) -> Result<Response<Body>, Status> {
         let resource = request.resource.clone();
@@ -211,20 +210,14 @@ impl Registry {
             Source::Dedicated(dedicated.watcher(&self.storage, start))
         };
         let initial = if lists_first {
-            self.storage.list_matching(&snapshot, &list_query).await?.0
+            self.storage.list(&snapshot, &list_query).await?
         } else {
-            Vec::new()
+            Cursor::default()
         };
+        drop(snapshot);
         let initial = InitialEvents {
-            _permit: budget
-                .reserve(
-                    initial
-                        .iter()
-                        .map(|record| record.value.size())
-                        .sum::<usize>(),
-                )
-                .await,
-            records: initial.into_iter(),
+            _permit: budget.reserve(initial.buffered_bytes()).await,
+            records: initial,
             ends_with_bookmark: sends_initial == Some(true) && query.is_true("allowWatchBookmarks"),
         };
         let timeout = match query.get_int("timeoutSeconds") {
@@ -251,6 +244,7 @@ impl Registry {
             .as_ref()
             .map(|faults| faults.describe("this watch may fail or lag"));
         let mut watch = Watch {
+            _permit: permit,
             faults,
             initial: Some(initial),
             source,
@@ -281,7 +275,10 @@ impl Registry {
         let pacer = budget.pacer();
         let frames = stream::unfold((watch, budget), |(mut watch, budget)| async move {
             // If the budget is exhausted, the watch ends, and the client resumes from its last revision.
-            let lines = budget.try_reserve_events(watch.next().await?)?;
+            let lines = watch.next().await?;
+            // Only the last of the pending events can be large.
+            let behind = watch.pending.back().map_or(0, Bytes::len);
+            let lines = budget.try_reserve_events(lines, behind)?;
             Some((Ok(http_body::Frame::data(lines)), (watch, budget)))
         });
         // There is no error event, which would make an informer relist. It resumes, and is then sent to another member.
@@ -337,7 +334,11 @@ impl Watch {
                 return None;
             }
             match self.initial.take() {
-                Some(initial) => self.send_initial(initial).await,
+                Some(initial) => {
+                    if let Err(error) = Box::pin(self.send_initial(initial)).await {
+                        self.fail(&error);
+                    }
+                }
                 None => {
                     self.poll_source().await;
                     if let Some(faults) = self.faults.clone().filter(|_| !self.pending.is_empty()) {
@@ -364,23 +365,23 @@ impl Watch {
     }
 
     /// Encodes the next chunk of initial events.
-    async fn send_initial(&mut self, mut initial: InitialEvents) {
-        let mut lines = Vec::new();
-        while lines.len() < MAX_STEP_BYTES {
-            let Some(record) = initial.records.next() else {
+    async fn send_initial(&mut self, mut initial: InitialEvents) -> Result<(), Status> {
+        let (mut lines, mut bytes) = (Vec::new(), 0);
+        while bytes.max(lines.len()) < MAX_STEP_BYTES {
+            let Some(record) = initial.records.next().await? else {
                 if initial.ends_with_bookmark {
                     self.bookmark(self.cursor, true, &mut lines);
                 }
-                return self.enqueue(lines);
+                self.enqueue(lines);
+                return Ok(());
             };
-            if let Err(error) = self.write("ADDED", &record.value, record.mod_revision, &mut lines)
-            {
-                return self.fail(&error);
-            }
+            bytes += record.value.size();
+            self.write("ADDED", &record.value, record.mod_revision, &mut lines)?;
         }
         self.enqueue(lines);
         self.initial = Some(initial);
         tokio::task::yield_now().await;
+        Ok(())
     }
 
     /// Coalesces pending events into one frame. Copying a few events costs less than sending a frame for each.

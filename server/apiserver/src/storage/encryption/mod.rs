@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 pub use self::config::EncryptionConfig;
 use self::config::SECRETS_PREFIX;
 use super::codec::{ENCRYPTED_PREFIX, Encoded, decryption_error};
-use super::keys::{SIGNING_KEY, end_of_prefix};
+use super::keys::SIGNING_KEY;
 use super::{
     KeyValue, KeyVersion, Op, RangeRequest, RangeResponse, Snapshot, Storage, StorageError, Txn,
     WatchClosed, WatchRequest, WatchResponse, Watcher,
@@ -21,8 +21,6 @@ use super::{
 
 /// Stands for a plaintext value where the configuration has no `identity` provider.
 const REJECTED_PLAINTEXT: &[u8] = b"k8s:enc:identity:v1::";
-
-const PAGE_SIZE: i64 = 500;
 
 impl EncryptionConfig {
     /// Decrypts a value. One that cannot be decrypted stays encrypted, and the codec reports that, so it does not affect
@@ -68,16 +66,14 @@ impl EncryptionConfig {
             .map(String::as_str)
             .chain([SECRETS_PREFIX, SIGNING_KEY])
         {
-            let mut request = RangeRequest {
-                key: Bytes::copy_from_slice(prefix.as_bytes()),
-                range_end: end_of_prefix(prefix),
-                limit: PAGE_SIZE,
-                ..RangeRequest::default()
-            };
+            let mut range = RangeRequest::prefix(prefix);
             loop {
-                let page = inner.range(&snapshot, &request);
+                let page = inner.next_page(&snapshot, &mut range);
                 let page = page.map_err(|error| format!("cannot read {prefix}: {error:?}"))?;
-                for mut record in page.records {
+                if page.is_empty() {
+                    break;
+                }
+                for mut record in page {
                     self.decrypt_record(&mut record);
                     if let Some(error) = decryption_error(&record.value) {
                         return Err(format!(
@@ -85,10 +81,6 @@ impl EncryptionConfig {
                             record.key.escape_ascii()
                         ));
                     }
-                    request.key = [&record.key[..], b"\0"].concat().into();
-                }
-                if !page.has_more {
-                    break;
                 }
             }
         }
@@ -114,6 +106,17 @@ impl Storage for EncryptedStorage {
             record
         }));
         Ok(response)
+    }
+
+    fn page(
+        &self,
+        snapshot: &Snapshot,
+        request: &RangeRequest,
+    ) -> Result<Vec<KeyValue>, StorageError> {
+        let mut page = self.inner.page(snapshot, request)?;
+        page.iter_mut()
+            .for_each(|record| self.config.decrypt_record(record));
+        Ok(page)
     }
 
     fn txn(

@@ -15,6 +15,7 @@ use crate::registry::generic::delete::{DeleteOptions, IGNORE_READ_ERRORS};
 use crate::registry::generic::mutation::Mutation;
 use crate::request::Request;
 use crate::response::RestResponse;
+use crate::storage::list::TimeSlice;
 use crate::storage::{Txn, codec};
 
 impl Registry {
@@ -70,7 +71,7 @@ fn check_delete_options(request: &Request, options: &Value) -> Result<(), Status
 const MAX_DISRUPTED_PODS: usize = 2000;
 
 /// Charges the eviction of a pod to its budget. Fails if the budget does not allow it.
-pub(crate) fn charge_disruption_budget(
+pub(crate) async fn charge_disruption_budget(
     registry: &Registry,
     pod: &Value,
     txn: &mut Txn,
@@ -86,12 +87,14 @@ pub(crate) fn charge_disruption_budget(
         let labels = LabelSelector::from_value(&budget["spec"]["selector"]);
         labels.is_ok_and(|labels| labels.matches(pod))
     };
-    let budgets =
-        registry
-            .storage
-            .list_decoded(&registry.storage.snapshot(), resource, namespace)?;
-    let budgets = budgets.filter(|budget| budget.as_ref().map_or(true, is_selected));
-    let mut budgets: Vec<Value> = budgets.take(2).collect::<Result<_, _>>()?;
+    let (storage, mut budgets, mut slice) = (&registry.storage, Vec::new(), TimeSlice::start());
+    for budget in storage.list_decoded(&storage.snapshot(), resource, namespace) {
+        budgets.extend(Some(budget?).filter(is_selected));
+        if budgets.len() == 2 {
+            break;
+        }
+        slice.yield_if_used().await;
+    }
     let Some(mut budget) = budgets.pop() else {
         return Ok(());
     };
