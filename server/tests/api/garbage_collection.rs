@@ -233,3 +233,42 @@ fn an_unreadable_object_blocks_its_namespace_its_crd_and_its_possible_owners() {
         api.wait_until_gone(path);
     }
 }
+
+#[test]
+fn an_object_with_many_owners_and_finalizers_is_collected_like_any_other() {
+    let api = Api::shared();
+    let maps = api.namespace("many-owners");
+    let owner = api.create(&maps, &config_map("owner"));
+    let references =
+        (0..100).map(|number| reference(&api.create(&maps, &config_map(&format!("o{number}")))));
+    let mut dependent = config_map_with(
+        "dependent",
+        "ownerReferences",
+        references.chain([reference(&owner)]).collect(),
+    );
+    dependent["metadata"]["finalizers"] = (0..100)
+        .map(|number| format!("example.com/f{number}"))
+        .collect();
+    api.create(&maps, &dependent);
+    let path = format!("{maps}/dependent");
+    let owners = |object: Value| {
+        object["metadata"]["ownerReferences"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+
+    api.send(&delete(format!("{maps}/owner?propagationPolicy=Orphan")))
+        .ok(200);
+    api.wait_until_gone(&format!("{maps}/owner"));
+    assert_eq!(owners(api.read(&path)), 100);
+    api.send(&delete(format!("{maps}/o0"))).ok(200);
+    api.wait(&path, |response| owners(response.json()) == 99);
+
+    // The garbage collector's own finalizer comes last.
+    api.send(&delete(format!("{path}?propagationPolicy=Foreground")))
+        .ok(200);
+    api.wait(&path, |response| {
+        response.json()["metadata"]["finalizers"][100].is_null()
+    });
+}

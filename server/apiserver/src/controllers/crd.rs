@@ -64,7 +64,8 @@ async fn delete_all(
     let snapshot = registry.storage.snapshot();
     let mut objects = Vec::new();
     let collect = |record: &KeyValue| {
-        if let Some(object) = PartialObject::decode(&record.value) {
+        if let Some(mut object) = PartialObject::decode(&record.value) {
+            object.shrink();
             objects.push(object.metadata);
         }
     };

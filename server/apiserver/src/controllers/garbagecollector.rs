@@ -17,6 +17,7 @@ use super::remote;
 use crate::registry::Registry;
 use crate::registry::generic::delete::DeleteOptions;
 use crate::registry::generic::mutation::Mutation;
+use crate::storage::list::TimeSlice;
 use crate::{error, meta};
 
 /// The user of its deletes.
@@ -121,7 +122,9 @@ async fn classify(
     dependent: &Metadata,
 ) -> Result<Vec<ReferenceState>, Status> {
     let (mut owners, mut states) = (HashMap::new(), Vec::new());
+    let mut slice = TimeSlice::start();
     for reference in &dependent.owner_references {
+        slice.yield_if_used().await;
         let Some((resource, key)) = resolve(registry, dependent, reference) else {
             states.push(ReferenceState::Unresolvable);
             continue;
@@ -206,11 +209,12 @@ pub(super) async fn attempt_to_delete(
         return Ok(true);
     }
     let is_awaited = references.contains(&ReferenceState::Waiting);
-    let mut dependents = graph.dependents_of(&metadata.uid);
+    let is_waiting = |(_, dependent, _): Dependent<'_>| dependent.metadata.is_deleting_dependents();
     let blocks = |owner: &OwnerReference| owner.block_owner_deletion == Some(true);
     if is_awaited
         && metadata.owner_references.iter().any(blocks)
-        && dependents.any(|(_, dependent, _)| dependent.metadata.is_deleting_dependents())
+        && (graph.dependents_of(&metadata.uid).any(is_waiting)
+            || any_unindexed(registry, graph, metadata, &is_waiting).await?)
     {
         // The references may form a cycle, in which all objects would wait for each other. The update triggers this
         // check again.
@@ -239,6 +243,39 @@ pub(super) async fn attempt_to_delete(
     };
     let deletion = deleter.delete(SERVICE_ACCOUNT, &resource, metadata, delete_options);
     Ok(!matches!(deletion.await?, Deletion::Pending))
+}
+
+/// The key of a dependent, the dependent, and its reference to an owner.
+type Dependent<'a> = (&'a str, &'a PartialObject, &'a OwnerReference);
+
+/// Returns whether an owner has a matching dependent among the objects whose references the graph does not keep.
+async fn any_unindexed(
+    registry: &Registry,
+    graph: &Graph,
+    owner: &Metadata,
+    matches: &(dyn Fn(Dependent<'_>) -> bool + Sync),
+) -> Result<bool, Status> {
+    for key in graph.unindexed(&owner.namespace) {
+        tokio::task::yield_now().await;
+        if let Some(known) = graph.get(key)
+            && let Some(resource) = resource_for(registry, &known.api_version, &known.kind)
+            && let Some((object, _)) = latest(
+                registry,
+                &resource,
+                &known.metadata.namespace,
+                &known.metadata.name,
+            )
+            .await?
+            && object
+                .metadata
+                .owner_references
+                .iter()
+                .any(|reference| reference.uid == owner.uid && matches((key, &object, reference)))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn unblock_owners(object: &mut Value) {
@@ -343,17 +380,19 @@ pub(super) async fn finalize_owner(
         return Ok(true);
     };
     // A reference that does not resolve to this owner must not block it: any user who knows the UID can write one.
-    let is_blocking =
-        |(dependent_key, dependent, reference): (&str, &PartialObject, &OwnerReference)| {
-            dependent_key != key
-                && (finalizer == ORPHAN || reference.block_owner_deletion == Some(true))
-                && resource_for(registry, &dependent.api_version, &dependent.kind).is_some()
-                && resolve(registry, &dependent.metadata, reference)
-                    .is_some_and(|(_, owner_key)| owner_key == key)
-        };
+    let is_blocking = |(dependent_key, dependent, reference): Dependent<'_>| {
+        dependent_key != key
+            && (finalizer == ORPHAN || reference.block_owner_deletion == Some(true))
+            && resource_for(registry, &dependent.api_version, &dependent.kind).is_some()
+            && resolve(registry, &dependent.metadata, reference)
+                .is_some_and(|(_, owner_key)| owner_key == key)
+    };
     if graph.dependents_of(&metadata.uid).any(is_blocking) {
         // Each dependent has its own task, and its update triggers this one again.
         return Ok(true);
+    }
+    if any_unindexed(registry, graph, metadata, &is_blocking).await? {
+        return Ok(false);
     }
     let resource_set = registry.resource_sets.current();
     let may_be_dependent = |key: &&String| {

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
+use holdfast_machinery::apiextensions::crd::CLEANUP_FINALIZER;
 use holdfast_machinery::json::Value;
 use serde::Deserialize;
 
@@ -14,6 +15,10 @@ use crate::storage::{codec, keys};
 /// The finalizers of the garbage collector.
 pub(super) const ORPHAN: &str = "orphan";
 pub(super) const FOREGROUND: &str = "foregroundDeletion";
+
+/// How much memory the finalizers and the owner references of one object may take in the graph.
+const MAX_FINALIZER_BYTES: usize = 512;
+const MAX_OWNER_BYTES: usize = 2048;
 
 /// The part of an object that the graph keeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,6 +79,45 @@ impl PartialObject {
                 || hard.is_object() && quota["status"]["used"].is_null();
         }
         (!partial.kind.is_empty()).then_some(partial)
+    }
+
+    /// Bounds its size. Drops the last of many finalizers, except those of the built-in controllers. Drops all owner
+    /// references if there are many, and then returns false.
+    pub(super) fn shrink(&mut self) -> bool {
+        let Metadata {
+            finalizers,
+            owner_references,
+            ..
+        } = &mut self.metadata;
+        let mut builtin = [
+            Some(ORPHAN),
+            Some(FOREGROUND),
+            Some(CLEANUP_FINALIZER),
+            protection_finalizer(&self.kind),
+        ];
+        let mut bytes = 0;
+        finalizers.retain(|finalizer| {
+            let fits = bytes < MAX_FINALIZER_BYTES;
+            bytes += size_of::<String>() + finalizer.len();
+            builtin
+                .iter_mut()
+                .any(|name| name.take_if(|name| name == finalizer).is_some())
+                || fits
+        });
+        finalizers.shrink_to_fit();
+        let size = |owner: &OwnerReference| {
+            size_of_val(owner)
+                + owner.api_version.len()
+                + owner.kind.len()
+                + owner.name.len()
+                + owner.uid.len()
+        };
+        let fits = owner_references.iter().map(size).sum::<usize>() <= MAX_OWNER_BYTES;
+        if !fits {
+            owner_references.clear();
+        }
+        owner_references.shrink_to_fit();
+        fits
     }
 
     /// Splits an apiVersion into group and version.
@@ -155,8 +199,7 @@ impl Task {
     }
 }
 
-/// The keys of dependents, by a hash of their owner's UID. An object can have thousands of owners, so entries are
-/// small.
+/// The keys of dependents, by a hash of their owner's UID.
 #[derive(Debug, Default)]
 struct Dependents {
     entries: BTreeSet<(u64, Arc<str>)>,
@@ -197,6 +240,9 @@ pub(super) struct Graph {
     /// Keys by UID.
     keys: HashMap<String, String>,
     dependents: Dependents,
+    /// By namespace, the keys of the objects with too many owners to keep. Those are read when they are needed.
+    unindexed: HashMap<String, BTreeSet<String>>,
+    namespaces_with_deletions: BTreeSet<String>,
     /// The keys of the ResourceQuotas of each namespace.
     quotas: HashMap<String, BTreeSet<String>>,
     /// The keys of the objects that cannot be decoded, so that their owners are unknown.
@@ -219,6 +265,39 @@ impl Graph {
             let owner = owners.iter().find(|owner| owner.uid == uid)?;
             Some((key, partial, owner))
         })
+    }
+
+    /// Returns the keys of the objects that [`Self::dependents_of`] omits, and that may have an owner in a namespace,
+    /// which is empty for a cluster-scoped one.
+    pub(super) fn unindexed(&self, namespace: &str) -> Vec<&str> {
+        let all = self.unindexed.values().take_while(|_| namespace.is_empty());
+        let own = self
+            .unindexed
+            .get(namespace)
+            .filter(|_| !namespace.is_empty());
+        all.chain(own).flatten().map(String::as_str).collect()
+    }
+
+    /// Enqueues the dependents of an owner. The unindexed ones wait for [`Self::enqueue_unindexed`].
+    fn enqueue_dependents_of(&mut self, owner: &Metadata, tasks: &mut BTreeSet<Task>) {
+        tasks.extend(
+            self.dependents
+                .get(&owner.uid)
+                .map(|key| Task::Dependent(key.to_owned())),
+        );
+        self.namespaces_with_deletions
+            .insert(owner.namespace.clone());
+    }
+
+    /// Enqueues the unindexed objects that may have lost an owner since the last call.
+    pub(super) fn enqueue_unindexed(&mut self, tasks: &mut BTreeSet<Task>) {
+        for namespace in std::mem::take(&mut self.namespaces_with_deletions) {
+            tasks.extend(
+                self.unindexed(&namespace)
+                    .into_iter()
+                    .map(|key| Task::Dependent(key.to_owned())),
+            );
+        }
     }
 
     /// Returns the objects in a namespace, with their keys.
@@ -251,15 +330,18 @@ impl Graph {
     }
 
     /// Adds or updates an object.
-    pub(super) fn put(&mut self, key: &str, partial: PartialObject, tasks: &mut BTreeSet<Task>) {
+    pub(super) fn put(
+        &mut self,
+        key: &str,
+        mut partial: PartialObject,
+        tasks: &mut BTreeSet<Task>,
+    ) {
         enqueue_role_aggregation(key, tasks);
         // A terminated pod no longer counts against quotas, but its metadata does not show that it has terminated.
         if partial.kind == "Pod" && self.objects.contains_key(key) {
             self.enqueue_quotas(&partial.metadata.namespace, tasks);
         }
-        if self.objects.get(key) == Some(&partial) {
-            return;
-        }
+        let is_indexed = partial.shrink();
         let metadata = &partial.metadata;
         if self
             .objects
@@ -268,7 +350,19 @@ impl Graph {
         {
             self.remove(key, tasks);
         }
+        if is_indexed {
+            remove_from_set(&mut self.unindexed, &metadata.namespace, key);
+        } else {
+            self.unindexed
+                .entry(metadata.namespace.clone())
+                .or_default()
+                .insert(key.to_owned());
+            tasks.insert(Task::Dependent(key.to_owned()));
+        }
         let old = self.objects.get(key);
+        if old == Some(&partial) {
+            return;
+        }
         let old_owners = old.map_or(&[][..], |old| &old.metadata.owner_references);
         if old_owners != metadata.owner_references {
             // A former owner may have been waiting for this object.
@@ -287,11 +381,7 @@ impl Graph {
             if old.is_none_or(|old| {
                 !old.has_gc_finalizer() || old.metadata.finalizers != metadata.finalizers
             }) {
-                tasks.extend(
-                    self.dependents
-                        .get(&metadata.uid)
-                        .map(|key| Task::Dependent(key.to_owned())),
-                );
+                self.enqueue_dependents_of(metadata, tasks);
             }
         }
         if partial.is_protected() {
@@ -315,12 +405,13 @@ impl Graph {
 
     /// Enqueues every object that has owners.
     pub(super) fn enqueue_dependents(&self, tasks: &mut BTreeSet<Task>) {
-        tasks.extend(
-            self.dependents
-                .entries
-                .iter()
-                .map(|(_, key)| Task::Dependent(key.to_string())),
-        );
+        let keys = self
+            .dependents
+            .entries
+            .iter()
+            .map(|(_, key)| &**key)
+            .chain(self.unindexed(""));
+        tasks.extend(keys.map(|key| Task::Dependent(key.to_owned())));
     }
 
     fn enqueue_quotas(&self, namespace: &str, tasks: &mut BTreeSet<Task>) {
@@ -356,9 +447,8 @@ impl Graph {
                 tasks.insert(Task::Owner(key.clone()));
             }
         }
-        for dependent in self.dependents.get(&metadata.uid) {
-            tasks.insert(Task::Dependent(dependent.to_owned()));
-        }
+        remove_from_set(&mut self.unindexed, &metadata.namespace, key);
+        self.enqueue_dependents_of(&metadata, tasks);
         if !metadata.namespace.is_empty() {
             let namespace = format!("/registry/namespaces/{}", metadata.namespace);
             if self
@@ -455,5 +545,19 @@ mod tests {
         assert_eq!(std::mem::take(&mut tasks), task);
         graph.remove("q", &mut tasks);
         assert!(tasks.is_empty() && graph.quotas.is_empty());
+    }
+
+    #[test]
+    fn the_size_of_an_object_in_the_graph_is_bounded() {
+        let mut large = PartialObject::default();
+        large.metadata.finalizers = vec![ORPHAN.to_owned(); 10_000];
+        large.metadata.finalizers.push(FOREGROUND.to_owned());
+        large.metadata.owner_references = vec![OwnerReference::default(); 10_000];
+        let mut graph = Graph::default();
+        graph.put("large", large, &mut BTreeSet::new());
+        let kept = &graph.get("large").unwrap().metadata;
+        assert!(kept.finalizers.capacity() + kept.owner_references.capacity() < 30);
+        assert!(kept.has_finalizer(FOREGROUND));
+        assert_eq!(graph.unindexed(""), ["large"]);
     }
 }

@@ -176,7 +176,10 @@ async fn run_tasks(registry: &Registry, deleter: &Deleter<'_>) -> Result<(), Sta
         if !storage.is_leader() {
             return Ok(());
         }
-        while let Some(task) = queue.next(&mut tasks, &graph) {
+        // A tenant can keep the queue full, which must not postpone the resync.
+        while Instant::now() < next_resync
+            && let Some(task) = queue.next(&mut tasks, &graph)
+        {
             // Recounting is slow, so an initialized quota is deferred to the next resync, which covers many changes.
             // The same applies to role aggregation.
             if let Task::Quota(key) = &task
@@ -212,14 +215,15 @@ async fn run_tasks(registry: &Registry, deleter: &Deleter<'_>) -> Result<(), Sta
                 if defers(registry)? != defers_to_controller_manager {
                     return Ok(());
                 }
-                next_resync = Instant::now() + RESYNC_INTERVAL;
                 tasks.append(&mut deferred);
+                graph.enqueue_unindexed(&mut tasks);
                 is_resync = true;
                 if !defers_to_controller_manager {
                     poller.poll_if_due(registry, &mut graph, &mut tasks).await;
                 }
                 // Members may have started or failed.
                 reconcile_endpoints(registry).await;
+                next_resync = Instant::now() + RESYNC_INTERVAL;
             }
         }
     }

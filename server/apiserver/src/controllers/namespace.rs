@@ -60,6 +60,9 @@ async fn ensure_default_service_account(
     }
 }
 
+/// How many finalizers the conditions of a terminating namespace name.
+const MAX_REPORTED_FINALIZERS: usize = 100;
+
 /// The objects that remain in a terminating namespace.
 #[derive(Default)]
 struct RemainingContent {
@@ -80,6 +83,9 @@ impl RemainingContent {
         *self.objects.entry(name).or_default() += 1;
         for finalizer in finalizers {
             *self.finalizers.entry(finalizer.to_owned()).or_default() += 1;
+            if self.finalizers.len() > MAX_REPORTED_FINALIZERS {
+                self.finalizers.pop_last();
+            }
         }
     }
 
