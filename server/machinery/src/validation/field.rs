@@ -166,7 +166,12 @@ impl<'a> Field<'a> {
 
 fn subscript(path: &str, key: &str) -> String {
     budget::charge_steps(budget::NODE_STEPS + path.len() + key.len());
-    [path, "[", key, "]"].concat()
+    let mut subscript = String::with_capacity(path.len() + key.len() + 2);
+    subscript.push_str(path);
+    subscript.push('[');
+    subscript.push_str(key);
+    subscript.push(']');
+    subscript
 }
 
 /// Fields of type `ResourceList`.
