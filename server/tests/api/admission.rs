@@ -700,3 +700,27 @@ fn an_ephemeral_container_may_only_use_mountable_secrets() {
     api.send(&request)
         .assert_error_contains(403, "Forbidden", "does not reference that secret");
 }
+
+#[test]
+fn a_failure_of_a_webhook_for_secrets_is_logged_without_its_response() {
+    let server = JsonServer::start(|_, _, review| {
+        respond(
+            review,
+            json!({ "uid": review["request"]["object"]["data"]["a"], "allowed": true }),
+        )
+    });
+    let (api, mut hook) = (Api::start(), webhook(&server, "secrets"));
+    hook["failurePolicy"] = json!("Ignore");
+    api.set_webhook("validating", &hook);
+    let value = STANDARD.encode("password");
+    api.create(
+        SECRETS,
+        &json!({ "metadata": { "name": "a" }, "data": { "a": value } }),
+    );
+    let line = api
+        .node
+        .lock()
+        .unwrap()
+        .wait_for_log("an admission webhook failed");
+    assert!(!line.contains(&value), "{line}");
+}

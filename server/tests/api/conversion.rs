@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::harness::Api;
 use super::http_client::{MERGE, delete, get, patch, post, put};
+use crate::auth::{RBAC, binding};
 use crate::json_server::JsonServer;
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
@@ -24,6 +25,8 @@ enum Behavior {
     DropsObjects,
     /// Changes the names of the objects.
     RenamesObjects,
+    /// Adds more levels than can be stored.
+    NestsObjects,
 }
 
 /// State shared between the webhook's handler and the test.
@@ -44,6 +47,9 @@ impl State {
         match *self.behavior.lock().unwrap() {
             Behavior::Correct => {}
             Behavior::DropsObjects => objects.clear(),
+            Behavior::NestsObjects => {
+                objects[0]["spec"] = (0..105).fold(json!({}), |inner, _| json!({ "a": inner }))
+            }
             Behavior::RenamesObjects => {
                 for object in &mut objects {
                     object["metadata"]["name"] = json!("z");
@@ -292,8 +298,36 @@ fn invalid_webhook_responses_are_rejected() {
         assert_eq!(api.send(&post(V2, &new)).status, 500);
         assert_eq!(stored(&api).len(), 1);
     }
+    webhook.set_behavior(Behavior::NestsObjects);
+    api.send(&post(V2, &new)).assert_error(
+        500,
+        "",
+        "the conversion webhook returned an object with more than 100 levels",
+    );
     webhook.set_behavior(Behavior::Correct);
     api.create(V2, &new);
+}
+
+#[test]
+fn one_user_cannot_take_all_seats_of_a_webhook() {
+    let webhook = Webhook::start();
+    let api = start(&webhook);
+    let token = api.account("tenant");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("tenant", "cluster-admin"),
+    );
+    let _hangs = webhook.state.behavior.lock().unwrap();
+    let mut waiting = Vec::new();
+    while api.send(&get(format!("{V1}/a")).bearer(&token)).status != 429 {
+        waiting.push(api.connect());
+        waiting
+            .last_mut()
+            .unwrap()
+            .write(&get(V2).bearer(&token))
+            .unwrap();
+    }
+    api.read(V1);
 }
 
 #[test]

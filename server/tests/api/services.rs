@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Requests as _;
 use crate::harness::{Api, etcdctl};
-use crate::http_client::{delete, get, post, put};
+use crate::http_client::{MERGE, delete, get, patch, post, put};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const SLICE: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";
@@ -116,4 +116,23 @@ fn a_new_leader_repairs_node_ports() {
     let api = api.restart();
     eventually("the repair", || is_free(&api, 30002));
     assert!(!is_free(&api, 30000) && !is_free(&api, 30001));
+}
+
+#[test]
+fn the_last_endpoints_of_the_api_are_kept_when_no_member_advertises_an_address() {
+    let endpoints = "/api/v1/namespaces/default/endpoints/kubernetes";
+    let api = Api::start();
+    let subsets = json!([{ "addresses": [{ "ip": "192.0.2.7" }], "ports": [{ "port": 6443, "protocol": "TCP" }] }]);
+    api.send(&patch(
+        MERGE,
+        endpoints,
+        json!({ "subsets": subsets }).to_string(),
+    ))
+    .ok(200);
+    // The slice comes last in each round of the reconciler.
+    for _ in 0..2 {
+        api.send(&delete(SLICE)).ok(200);
+        api.wait_for(SLICE);
+    }
+    assert_eq!(api.read(endpoints)["subsets"], subsets);
 }
