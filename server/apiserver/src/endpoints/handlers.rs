@@ -96,12 +96,7 @@ impl Handler {
             }
             Path::Ui(name) => {
                 let _seat = self
-                    .flow_control
-                    .seat(
-                        self.classifier.flow(context, &auth.user),
-                        RequestClass::Get,
-                        0,
-                    )
+                    .non_resource_seat(context, auth, RequestClass::Get)
                     .await?;
                 return self.serve_ui(name, query, &auth.user).await;
             }
@@ -109,12 +104,7 @@ impl Handler {
             Path::Health(check) => return self.health(check, query).ok_or_else(path_not_found),
             Path::Metrics => {
                 let _seat = self
-                    .flow_control
-                    .seat(
-                        self.classifier.flow(context, &auth.user),
-                        RequestClass::List,
-                        0,
-                    )
+                    .non_resource_seat(context, auth, RequestClass::List)
                     .await?;
                 let (content_type, text) = self.host.render_metrics();
                 return Ok(response::bytes_response(
@@ -126,12 +116,7 @@ impl Handler {
             Path::OpenId | Path::Jwks => return self.openid(info.path == Path::Jwks),
             document => {
                 let _seat = self
-                    .flow_control
-                    .seat(
-                        self.classifier.flow(context, &auth.user),
-                        RequestClass::Get,
-                        0,
-                    )
+                    .non_resource_seat(context, auth, RequestClass::Get)
                     .await?;
                 let latest = self.registry.latest_resource_set().await;
                 // Without a leader, serve the local state.
@@ -213,6 +198,20 @@ impl Handler {
                 && self.storage.stored_size(&request.key()) >= LARGE_OBJECT_BYTES
     }
 
+    async fn non_resource_seat(
+        &self,
+        context: &mut RequestContext<'_>,
+        auth: &AuthContext,
+        class: RequestClass,
+    ) -> Result<Seat<'_>, Status> {
+        let seat = self
+            .flow_control
+            .seat(self.classifier.flow(context, &auth.user), class, 0)
+            .await?;
+        context.response_budget = seat.response_budget();
+        Ok(seat)
+    }
+
     /// Waits for a flow control seat for a resource request.
     async fn seat<'a>(
         &self,
@@ -278,6 +277,7 @@ impl Handler {
             (None, None) => &self.flow_control,
         };
         let seat = self.seat(flow_control, &request, context).await?;
+        context.response_budget = seat.response_budget();
         let _webhook_seat = webhook
             .as_ref()
             .map(|webhook| flowcontrol::try_seat(&webhook.seats))

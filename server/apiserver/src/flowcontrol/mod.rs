@@ -10,15 +10,20 @@ mod pacer;
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use holdfast_machinery::auth::{
     ANONYMOUS_USER, Attributes, MASTERS_GROUP, UserInfo, split_service_account_username,
 };
 use holdfast_machinery::flowcontrol::{FlowSchemas, PriorityLevel};
 use holdfast_machinery::meta::status::{Reason, Status};
+use holdfast_net::body::Body;
 use holdfast_net::offload::Offload;
+use http_body::Body as _;
+use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
@@ -50,6 +55,9 @@ const SEATS_PER_FLOW: [usize; 5] = [2, 64, 32, 1, 2];
 /// How many KiB of large responses the clients of a flow may leave unread. Watch events have a second budget of this
 /// size.
 const MAX_UNREAD_KIB: usize = 64 * 1024;
+
+/// A flow whose unread responses, large or small, have this size in their final form gets no more seats.
+const MAX_UNSENT_BYTES: usize = 128 << 20;
 
 /// The default number of executing and queued requests of a flow, and its bounds. Each 64 KiB of a body count as one more
 /// request, so the minimum fits the largest body.
@@ -141,6 +149,7 @@ struct Flow {
     seats: [Arc<Semaphore>; 5],
     response_budget: Arc<Semaphore>,
     event_budget: Arc<Semaphore>,
+    unsent_bytes: AtomicUsize,
     pacer: Pacer,
 }
 
@@ -156,12 +165,30 @@ pub(crate) struct BudgetPermit {
 }
 
 impl ResponseBudget {
-    /// Waits until the budget can hold a response. Small responses are not charged.
+    /// Waits until the budget can hold a response. Small responses do not wait.
     pub(crate) async fn reserve(&self, bytes: usize) -> Option<BudgetPermit> {
         let flow = self.0.as_ref().filter(|_| bytes >= WEIGHT_UNIT_BYTES)?;
         let permit = flow.response_budget.clone().acquire_many_owned(kib(bytes));
         let _permit = Arc::new(Box::pin(permit).await.ok()?);
         Some(BudgetPermit { _permit })
+    }
+
+    /// Counts a body that is complete in memory until the connection has sent it.
+    pub(crate) fn count_unsent(self, body: Body) -> Body {
+        let Some(flow) = self
+            .0
+            .filter(|_| body.size_hint().exact().is_some_and(|size| size > 0))
+        else {
+            return body;
+        };
+        let bytes = body
+            .collect()
+            .now_or_never()
+            .and_then(Result::ok)
+            .expect("a body of a known size is in memory")
+            .to_bytes();
+        flow.unsent_bytes.fetch_add(bytes.len(), Ordering::Relaxed);
+        Body::Other(Box::pin(Full::new(Bytes::from_owner(Unsent(bytes, flow)))))
     }
 
     /// Returns the permit for one more watch, which is not needed if the request is exempt.
@@ -211,6 +238,22 @@ impl BudgetPermit {
     /// Returns the same bytes, which hold the permit until the connection has sent them.
     pub(crate) fn hold(&self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(BytesWithPermit(bytes, self.clone()))
+    }
+}
+
+struct Unsent(Bytes, Arc<Flow>);
+
+impl AsRef<[u8]> for Unsent {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for Unsent {
+    fn drop(&mut self) {
+        self.1
+            .unsent_bytes
+            .fetch_sub(self.0.len(), Ordering::Relaxed);
     }
 }
 
@@ -333,6 +376,9 @@ impl FlowControl {
                 .flatten()
                 .ok_or_else(too_many_requests)?,
         };
+        if flow.unsent_bytes.load(Ordering::Relaxed) > MAX_UNSENT_BYTES {
+            return Err(too_many_requests());
+        }
         Ok(Seat {
             _permit: None,
             flow_permits: Some((flow.clone(), [queued, seat, level_seat])),
@@ -424,6 +470,7 @@ impl FlowControl {
             )),
             seats: SEATS_PER_FLOW.map(|seats| Arc::new(Semaphore::new(seats))),
             response_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
+            unsent_bytes: AtomicUsize::new(0),
             pacer: Pacer::default(),
             event_budget: Arc::new(Semaphore::new(MAX_UNREAD_KIB)),
         });
@@ -451,8 +498,6 @@ fn too_many_requests() -> Status {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt as _;
-
     use super::*;
 
     fn flow_of(user: &UserInfo) -> Option<FlowId> {

@@ -1,6 +1,9 @@
 //! Flow control: a user who floods the server gets 429 without delaying other users.
 
 use holdfast_testkit::eventually;
+use http_body_util::Empty;
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 
 use super::{RBAC, binding};
@@ -76,6 +79,43 @@ fn a_user_who_reads_no_responses_gets_429() {
             api.send(&get(CONFIG_MAPS).bearer(&tenant)).status == 200
         });
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn small_unread_responses_count_on_all_connections_of_a_user() {
+    let api = Api::start();
+    let tenant = api.account("tenant");
+    api.create(
+        &format!("{RBAC}/clusterrolebindings"),
+        &binding("tenant", "view"),
+    );
+    let mut object = config_map("small");
+    object["data"] = json!({ "a": "x".repeat(60_000) });
+    api.create(CONFIG_MAPS, &object);
+    let path = format!("{CONFIG_MAPS}/small");
+    let mut unread = Vec::new();
+    while api.send(&get(&path).bearer(&tenant)).status != 429 {
+        assert!(unread.len() < 3000, "no request was rejected");
+        let stream = tokio::net::TcpStream::connect(&api.endpoint).await.unwrap();
+        let mut builder = http2::Builder::new(TokioExecutor::new());
+        let (mut requests, connection) = builder
+            .initial_stream_window_size(1)
+            .handshake(TokioIo::new(stream))
+            .await
+            .unwrap();
+        tokio::spawn(connection);
+        let responses = (0..50).map(|_| {
+            let request = http::Request::get(format!("http://localhost{path}"))
+                .header("authorization", format!("Bearer {tenant}"));
+            requests.send_request(request.body(Empty::<bytes::Bytes>::new()).unwrap())
+        });
+        unread.extend(futures_util::future::try_join_all(responses).await.unwrap());
+    }
+    api.read(&path);
+    drop(unread);
+    eventually("a free budget", || {
+        api.send(&get(&path).bearer(&tenant)).status == 200
+    });
 }
 
 #[test]

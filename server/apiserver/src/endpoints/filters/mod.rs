@@ -24,7 +24,7 @@ use super::Handler;
 use super::handlers::LazyBody;
 use crate::audit::AuditContext;
 use crate::authentication::preconditions::AuthContext;
-use crate::flowcontrol::BudgetPermit;
+use crate::flowcontrol::{BudgetPermit, ResponseBudget};
 use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::path::Path;
@@ -63,6 +63,8 @@ pub(crate) struct RequestContext<'a> {
     pub(crate) error_warnings: Vec<String>,
     /// Charges a large response to its user until the client has read it.
     pub(crate) response_permit: Option<BudgetPermit>,
+    /// The budget of the flow that gave the request a seat.
+    pub(crate) response_budget: ResponseBudget,
 }
 
 impl Handler {
@@ -88,6 +90,7 @@ impl Handler {
             is_forwarded: false,
             error_warnings: Vec::new(),
             response_permit: None,
+            response_budget: ResponseBudget::default(),
         };
         let response = match cross_site_check {
             Ok(()) => self.run_contained(&mut context).await,
@@ -125,6 +128,7 @@ impl Handler {
             .headers_mut()
             .insert(response::AUDIT_ID.clone(), id);
         self.record(&context, response.status());
+        let response = response.map(|body| context.response_budget.count_unsent(body));
         let Some(permit) = context.response_permit else {
             return response;
         };
@@ -164,7 +168,7 @@ impl Handler {
     ) -> Result<Response<Body>, Status> {
         for _ in 0..MAX_AUTH_ATTEMPTS {
             context.error_warnings.clear();
-            context.response_permit = None;
+            (context.response_permit, context.response_budget) = Default::default();
             let auth = self.authenticate_and_authorize(context).await?;
             let response = self.route(context, &auth).await;
             if context.is_forwarded {
