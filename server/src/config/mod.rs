@@ -90,6 +90,8 @@ pub struct Config {
     pub bcrypt_cost: u32,
     /// The maximum number of concurrent streams per connection.
     pub max_concurrent_streams: u32,
+    /// The same for the Kubernetes API.
+    pub api_max_concurrent_streams: u32,
     /// How often an idle connection is pinged, if at all.
     pub keepalive_interval: Option<Duration>,
     /// The timeout of a keepalive ping.
@@ -476,6 +478,7 @@ impl Config {
             auth_token: values.string("auth-token").to_owned(),
             auth_token_ttl: Duration::from_secs(values.number("auth-token-ttl")),
             bcrypt_cost: values.number("bcrypt-cost"),
+            api_max_concurrent_streams: api::max_concurrent_streams(values),
             max_concurrent_streams: values.number("max-concurrent-streams"),
             keepalive_interval: (!keepalive_interval.is_zero()).then_some(keepalive_interval),
             keepalive_timeout: values.duration("grpc-keepalive-timeout"),

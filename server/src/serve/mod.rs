@@ -294,6 +294,13 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         shards: &shards,
         options: listen_options(&config, files),
     };
+    let serve_api = ListenerFactory {
+        shards: &shards,
+        options: listener::Options {
+            max_concurrent_streams: config.api_max_concurrent_streams,
+            ..serve.options.clone()
+        },
+    };
     let api_listeners = if let Some(state) = cluster_state {
         let on_write = Box::new(move || bundles.reload());
         let manager = Arc::new(Manager::new(
@@ -305,7 +312,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         let task = manager.clone();
         shards.handles()[0].spawn(restarting("cluster manager", move || task.clone().run()));
         let kubernetes = (!config.listen_api_urls.is_empty()).then(|| api.clone());
-        serve.start(
+        serve_api.start(
             api_sockets,
             api_tls,
             Arc::new(ClusterApi {
@@ -320,7 +327,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
                 certificates::renew_generated(config.clone(), address, bundles.clone())
             }));
         }
-        serve.start(api_sockets, api_tls, api.clone())?
+        serve_api.start(api_sockets, api_tls, api.clone())?
     };
     // In index order: `CLIENTS`, `HTTP`, `METRICS`, `API`.
     let listeners = vec![

@@ -1,7 +1,7 @@
 //! Idle clients that hold resources must not starve other clients. `holdfast-bench isolation` measures how long the
 //! others wait.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
 use bytes::Bytes;
@@ -166,4 +166,30 @@ fn others_are_served_while_lists_are_unread() {
     let mut ranges: Vec<_> = (0..LISTS).map(range).collect();
     assert_eq!(http1::head(&mut ranges[0]).0, 200);
     assert_serves(&api);
+}
+
+#[test]
+fn a_connection_to_the_api_has_few_streams_and_small_frames() {
+    const MAX_CONCURRENT_STREAMS: u8 = 3;
+    const MAX_FRAME_SIZE: u8 = 5;
+    for (flag, streams) in [(0, 250), (7, 7)] {
+        let api = Api::start_with(&[format!("--http2-max-streams-per-connection={flag}")]);
+        let mut stream = TcpStream::connect(&api.endpoint).unwrap();
+        stream
+            .write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+            .unwrap();
+        let mut header = [0; 9];
+        stream.read_exact(&mut header).unwrap();
+        let mut settings = vec![0; header[2].into()];
+        stream.read_exact(&mut settings).unwrap();
+        let (settings, _) = settings.as_chunks();
+        assert!(
+            settings.contains(&[0, MAX_CONCURRENT_STREAMS, 0, 0, 0, streams]),
+            "{settings:?}"
+        );
+        assert!(
+            settings.contains(&[0, MAX_FRAME_SIZE, 0, 0, 0x40, 0]),
+            "{settings:?}"
+        );
+    }
 }
