@@ -298,7 +298,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         shards: &shards,
         options: listener::Options {
             max_concurrent_streams: config.api_max_concurrent_streams,
-            ..serve.options.clone()
+            // A body is not read while its request waits for authentication.
+            connection_window: 512 * 1024,
+            ..serve.options
         },
     };
     let api_listeners = if let Some(state) = cluster_state {

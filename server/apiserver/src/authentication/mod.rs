@@ -32,6 +32,7 @@ use self::oidc::Issuer;
 use self::preconditions::{AuthContext, AuthPreconditions};
 use self::serviceaccount::ServiceAccountAuthenticator;
 use self::x509::certificate_user;
+use crate::flowcontrol::pacer::Pacer;
 use crate::options::{AuthOptions, AuthorizationMode, load_file};
 use crate::proxy::websocket;
 use crate::storage::client::StorageClient;
@@ -79,6 +80,8 @@ pub(crate) struct TokenAuthenticators {
     cache: RwLock<HashMap<Digest, Arc<AuthenticatedToken>>>,
     /// Verifies signatures one at a time, off the serving threads, because any client can send forged tokens.
     verifier: Offload,
+    /// The time slices for checking service account tokens, by a hash of their namespace.
+    pacers: [Pacer; 32],
 }
 
 impl TokenAuthenticators {
@@ -132,6 +135,7 @@ impl TokenAuthenticators {
             anonymous_paths,
             cache: RwLock::default(),
             verifier: Offload::new(1),
+            pacers: Default::default(),
         })
     }
 

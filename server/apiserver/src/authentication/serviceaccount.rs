@@ -1,6 +1,7 @@
 //! Service account tokens and their signing keys. A token is valid only while its service account exists, as well as
 //! the pod, Secret or node that it is bound to.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use holdfast_machinery::auth::rbac::Source;
@@ -17,6 +18,7 @@ use super::{
     AuthenticatedToken, Authenticator, Digest, LEEWAY_SECONDS, audiences, token_digest,
     validate_times,
 };
+use crate::flowcontrol::pacer::CHEAP_WITHOUT_SEAT;
 use crate::options::{AuthOptions, load_file};
 use crate::storage::codec;
 use crate::storage::keys::SIGNING_KEY;
@@ -141,17 +143,24 @@ impl Authenticator {
         let keys = current;
         let claims = self.tokens.verify(token, keys.public.clone()).await;
         let claims = claims.ok_or("the signature of the service account token is not valid")?;
-        let mut authenticated = if claims["iss"] == LEGACY_ISSUER {
-            self.lookup_with_barrier(|| self.authenticate_legacy_token(&claims, digest))
-                .await?
-        } else {
+        let lookup = pin!(async {
+            if claims["iss"] == LEGACY_ISSUER {
+                return self
+                    .lookup_with_barrier(|| self.authenticate_legacy_token(&claims, digest))
+                    .await;
+            }
             let preconditions = validate_times(&claims, self.storage.now())
                 .map_err(|message| format!("service account token {message}"))?;
             self.lookup_with_barrier(|| {
                 self.authenticate_bound_token(&claims, preconditions.clone())
             })
-            .await?
-        };
+            .await
+        });
+        // The objects that a token names may be large, and its request has no flow yet.
+        let (namespace, _) = claims["sub"].text().rsplit_once(':').unwrap_or_default();
+        let pacers = &self.tokens.pacers;
+        let pacer = &pacers[crc32c::crc32c(namespace.as_bytes()) as usize % pacers.len()];
+        let mut authenticated = pacer.run(CHEAP_WITHOUT_SEAT, lookup).await?;
         if let Some(revision) = keys.revision {
             authenticated.preconditions.require_unmodified(&Source {
                 key: SIGNING_KEY.into(),

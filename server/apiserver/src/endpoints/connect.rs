@@ -22,6 +22,7 @@ use super::filters::RequestContext;
 use crate::aggregator::Backend;
 use crate::authentication::preconditions::AuthContext;
 use crate::error::method_not_allowed;
+use crate::flowcontrol::pacer::CHEAP_WITHOUT_SEAT;
 use crate::proxy::{self, rewrite, websocket};
 use crate::registry::core::location::connect_options;
 use crate::request::Request;
@@ -87,11 +88,19 @@ impl Handler {
         )?;
         request.auth.revalidate(&self.storage).await?;
         context.is_forwarded = true;
-        let response = match &*target.subresource {
-            "log" => self.log(context, target).await,
-            "proxy" => self.proxy(context, &request).await,
-            _ => self.stream(context, &request).await,
+        let pacer = self
+            .flow_control
+            .pacer(self.classifier.flow(context, &auth.user));
+        let response = async {
+            match &*target.subresource {
+                "log" => self.log(context, target).await,
+                "proxy" => self.proxy(context, &request).await,
+                _ => self.stream(context, &request).await,
+            }
         };
+        let response = pacer
+            .run(CHEAP_WITHOUT_SEAT, Box::pin(response).as_mut())
+            .await;
         let mut response = response?;
         response::add_warnings(&mut response, &std::mem::take(&mut context.error_warnings));
         Ok(proxy::hold(response, permit))

@@ -25,6 +25,7 @@ use crate::discovery::{ResourceSet, documents};
 use crate::error::{method_not_allowed, path_not_found};
 use crate::flowcontrol::{FlowControl, RequestClass, Seat};
 use crate::registry::apiextensions::customresource::check_crd_current;
+use crate::request::negotiation::Encoding;
 use crate::request::path::{Path, Target};
 use crate::request::recorder::Recorder;
 use crate::request::{Request, negotiation, options};
@@ -257,10 +258,14 @@ impl Handler {
             };
             let budget = seat.as_ref().map(Seat::response_budget).unwrap_or_default();
             let permit = budget.watch_permit(context.info.uri.query().map_or(0, str::len))?;
-            return self
-                .registry
-                .watch(&request, (budget, permit), faults.cloned())
-                .await;
+            let watch = pin!(
+                self.registry
+                    .watch(&request, (budget, permit), faults.cloned())
+            );
+            return match &seat {
+                Some(seat) => seat.run(watch).await,
+                None => watch.await,
+            };
         }
         // Read the body first, so that a slow client does not occupy a seat.
         if !context.info.is_read() {
@@ -288,7 +293,10 @@ impl Handler {
         context.audit_context.record_request(&request);
         let response = match faults {
             Some(faults) => Box::pin(self.handle_with_faults(&mut request, faults)).await,
-            None => self.handle_with_current_crd(&mut request).await,
+            None => {
+                seat.run(pin!(self.handle_with_current_crd(&mut request)))
+                    .await
+            }
         };
         let notes = request.recorder.take();
         context.audit_context.record_admission(notes.annotations);
@@ -314,7 +322,12 @@ impl Handler {
             .response_budget()
             .reserve(response.budget_charge())
             .await;
-        Ok(response.into_response(&request.output))
+        if request.output.encoding == Encoding::Json {
+            return Ok(response.into_response(&request.output));
+        }
+        Ok(seat
+            .run(pin!(async { response.into_response(&request.output) }))
+            .await)
     }
 
     /// Executes a request. If it is rejected and its CRD has changed in the meantime, retries it with the new CRD.

@@ -5,10 +5,11 @@
 //! kubelets and controllers, and no one can starve administrators.
 
 pub(crate) mod decode_budget;
-mod pacer;
+pub(crate) mod pacer;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -29,7 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{sleep, timeout};
 
 use self::decode_budget::DecodeBudget;
-use self::pacer::Pacer;
+use self::pacer::{CHEAP_WITH_SEAT, Pacer};
 
 /// The concurrent reads and writes that each share of a priority level allows. Established watches do not count.
 const SEATS_PER_SHARE: [usize; 2] = [20, 10];
@@ -266,6 +267,18 @@ impl<T> AsRef<[u8]> for BytesWithPermit<T> {
 }
 
 impl Seat<'_> {
+    /// Runs the request within the time slice of its flow.
+    pub(crate) async fn run<F: Future>(&self, request: Pin<&mut F>) -> F::Output {
+        match &self.flow_permits {
+            Some((flow, _)) => {
+                // The requests that have already arrived now find this seat taken, even if this one never waits.
+                tokio::task::yield_now().await;
+                flow.pacer.run(CHEAP_WITH_SEAT, request).await
+            }
+            None => request.await,
+        }
+    }
+
     pub(crate) fn response_budget(&self) -> ResponseBudget {
         ResponseBudget(self.flow_permits.as_ref().map(|(flow, ..)| flow.clone()))
     }
@@ -398,6 +411,11 @@ impl FlowControl {
                 .try_acquire_many_owned(weight(body_bytes))
         };
         id.map(acquire).transpose().map_err(|_| too_many_requests())
+    }
+
+    /// Returns the time slice of a flow, for work that takes no seat.
+    pub(crate) fn pacer(&self, id: Option<FlowId>) -> Pacer {
+        id.map_or_else(Pacer::default, |id| self.flow(id).pacer.clone())
     }
 
     /// Queues an exempt request. kube-apiserver never rejects these, and controllers send hundreds of

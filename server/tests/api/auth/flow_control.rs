@@ -1,5 +1,8 @@
 //! Flow control: a user who floods the server gets 429 without delaying other users.
 
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use holdfast_testkit::eventually;
 use http_body_util::Empty;
 use hyper::client::conn::http2;
@@ -7,7 +10,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 
 use super::{RBAC, binding};
-use crate::harness::{Api, CONFIG_MAPS, config_map};
+use crate::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
 use crate::http_client::{MERGE, Watch, get, patch, post};
 
 #[test]
@@ -42,6 +45,45 @@ fn a_flood_fills_only_the_queue_of_its_own_user() {
     eventually("an empty queue", || {
         api.send(&get(CONFIG_MAPS).bearer(&flooder)).status == 200
     });
+}
+
+#[test]
+fn others_do_not_wait_behind_requests_that_decode_a_large_object() {
+    const REQUESTS: usize = 250;
+    for (path, is_revoked) in [("/log", false), ("?resourceVersion=0", false), ("", true)] {
+        let api = Api::start();
+        let mut token = api.account("tenant");
+        api.create(
+            &format!("{RBAC}/clusterrolebindings"),
+            &binding("tenant", "view"),
+        );
+        let mut large = pod("large");
+        large["spec"]["serviceAccountName"] = json!("tenant");
+        if is_revoked {
+            api.create(PODS, &large);
+            token = api.token("tenant", &json!({ "boundObjectRef": { "apiVersion": "v1", "kind": "Pod", "name": "large" } }));
+            api.send(&crate::http_client::delete(format!("{PODS}/large")))
+                .ok(200);
+        }
+        large["spec"]["containers"][0]["args"] = json!(vec![""; 400_000]);
+        api.create(PODS, &large);
+        assert_eq!(api.username_for(&token).is_none(), is_revoked);
+        let request = format!(
+            "GET {PODS}/large{path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {token}\r\n\
+             accept: application/json;as=Table;v=v1;g=meta.k8s.io, */*\r\n\r\n"
+        );
+        let flood = [(); REQUESTS].map(|()| TcpStream::connect(&api.endpoint).unwrap());
+        for mut stream in &flood {
+            stream.write_all(request.as_bytes()).unwrap();
+            stream.set_nonblocking(true).unwrap();
+        }
+        api.read(CONFIG_MAPS);
+        let answered = flood
+            .iter()
+            .filter(|stream| stream.peek(&mut [0]).is_ok())
+            .count();
+        assert!(answered < REQUESTS / 2, "{answered} of {path:?}");
+    }
 }
 
 #[test]

@@ -57,9 +57,8 @@ use crate::tls::{PresentedCertificate, Tls};
 /// The HTTP/2 connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The largest put fits in the stream window, and several fit in the connection window.
+/// The largest put fits in the stream window, and several fit in the default connection window.
 const STREAM_WINDOW: u32 = 4 * 1024 * 1024;
-const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 
 /// How much of a stream is encoded ahead of what the client has read.
 const SEND_BUFFER: usize = 1024 * 1024;
@@ -107,6 +106,8 @@ pub struct Options {
     pub handshake_timeout: Duration,
     /// The largest HTTP/2 frame. A header or a piece of a body can keep a read buffer of this size alive.
     pub max_frame_bytes: u32,
+    /// How many bytes of request bodies an HTTP/2 connection buffers until they are read.
+    pub connection_window: u32,
     /// The name of the endpoint in log messages.
     pub endpoint: &'static str,
 }
@@ -121,6 +122,7 @@ impl Default for Options {
             keepalive_timeout: Duration::from_secs(20),
             handshake_timeout: Duration::from_secs(10),
             max_frame_bytes: 16 * 1024,
+            connection_window: 4 * STREAM_WINDOW,
             endpoint: "client",
         }
     }
@@ -521,7 +523,7 @@ async fn serve(
                 let served = hyper::server::conn::http2::Builder::new(ShardExecutor)
                     .timer(TokioTimer::new())
                     .initial_stream_window_size(STREAM_WINDOW)
-                    .initial_connection_window_size(CONNECTION_WINDOW)
+                    .initial_connection_window_size(options.connection_window)
                     .max_frame_size(options.max_frame_bytes)
                     .max_concurrent_streams(options.max_concurrent_streams)
                     .max_header_list_size(MAX_HEADER_BYTES)
