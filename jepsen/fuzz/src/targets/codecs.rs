@@ -139,9 +139,15 @@ fn round_trip(media_type: MediaType, body: &[u8]) -> Option<usize> {
     filled["metadata"]["resourceVersion"] = json!("1");
     let errors = holdfast_machinery::strategy::validate_update(resource, &filled, &filled, "");
     assert!(errors.is_empty(), "updated with itself: {errors:?}");
-    let mut stored = object.clone();
-    conversion::to_storage_version(resource, &mut stored);
-    conversion::to_served_version(resource, &mut stored);
-    assert_eq!(stored, object, "stored and served");
+    let store_and_serve = |mut object: Value| {
+        conversion::to_storage_version(resource, &mut object);
+        conversion::to_served_version(resource, &mut object);
+        object
+    };
+    // This version has JSON in annotations. As upstream, the first write parses it, and drops what is not a field.
+    if resource.api_version() == "autoscaling/v1" {
+        object = store_and_serve(object);
+    }
+    assert_eq!(store_and_serve(object.clone()), object, "stored and served");
     Some(text.len())
 }
