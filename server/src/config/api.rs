@@ -310,7 +310,7 @@ pub(super) fn request_timeout(values: &Values) -> Result<std::time::Duration, Co
 /// Parses `--http2-max-streams-per-connection`. A connection keeps memory for the most streams that it ever had.
 pub(super) fn max_concurrent_streams(values: &Values) -> u32 {
     match values.number("http2-max-streams-per-connection") {
-        0 => 250,
+        0 => 128,
         streams => streams,
     }
 }

@@ -172,7 +172,7 @@ fn others_are_served_while_lists_are_unread() {
 fn a_connection_to_the_api_has_few_streams_and_small_frames() {
     const MAX_CONCURRENT_STREAMS: u8 = 3;
     const MAX_FRAME_SIZE: u8 = 5;
-    for (flag, streams) in [(0, 250), (7, 7)] {
+    for (flag, streams) in [(0, 128), (7, 7)] {
         let api = Api::start_with(&[format!("--http2-max-streams-per-connection={flag}")]);
         let mut stream = TcpStream::connect(&api.endpoint).unwrap();
         stream

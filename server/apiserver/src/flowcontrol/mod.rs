@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use futures_util::future::poll_immediate;
 use holdfast_machinery::auth::{
     ANONYMOUS_USER, Attributes, MASTERS_GROUP, UserInfo, split_service_account_username,
 };
@@ -72,6 +73,10 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Rejections are delayed. Otherwise a client that retries immediately would get a larger share of the server than
 /// before.
 const REJECT_DELAY: Duration = Duration::from_millis(250);
+
+/// How many requests may wait outside of any queue: for their authentication or authorization, and as many for their
+/// rejection.
+const MAX_UNQUEUED: usize = 4096;
 
 /// How many deletes of the built-in controllers may wait for the same webhooks. Upstream has as many GC workers.
 const CONTROLLER_SEATS: usize = 20;
@@ -289,6 +294,8 @@ pub(crate) struct FlowControl {
     /// The seats of exempt requests, for reads and for writes, and the queue that they share.
     exempt_seats: [Semaphore; 2],
     exempt_queue: Semaphore,
+    unclassified: Semaphore,
+    rejected: Semaphore,
     levels: Mutex<HashMap<String, Arc<Level>>>,
     flows: Mutex<HashMap<String, Arc<Flow>>>,
 }
@@ -326,6 +333,8 @@ impl Default for FlowControl {
         Self {
             exempt_seats: SEATS_PER_SHARE.map(|seats| Semaphore::new(seats * DEFAULT_SHARES)),
             exempt_queue: Semaphore::new(8 * DEFAULT_QUEUE_LENGTH),
+            unclassified: Semaphore::new(MAX_UNQUEUED),
+            rejected: Semaphore::new(MAX_UNQUEUED),
             levels: Mutex::default(),
             flows: Mutex::default(),
         }
@@ -333,6 +342,18 @@ impl Default for FlowControl {
 }
 
 impl FlowControl {
+    /// Runs the steps of a request before its flow is known. Fails if they have to wait, and too many others do.
+    pub(crate) async fn run_unclassified<T>(
+        &self,
+        mut steps: Pin<&mut impl Future<Output = Result<T, Status>>>,
+    ) -> Result<T, Status> {
+        if let Some(result) = poll_immediate(steps.as_mut()).await {
+            return result;
+        }
+        let _seat = try_seat(&self.unclassified)?;
+        steps.await
+    }
+
     /// Waits for a seat for a request with a body of `bytes` bytes.
     pub(crate) async fn seat(
         &self,
@@ -370,7 +391,9 @@ impl FlowControl {
         else {
             drop(immediate);
             // A large body would stay in memory meanwhile.
-            if weight == 1 {
+            if weight == 1
+                && let Ok(_permit) = self.rejected.try_acquire()
+            {
                 sleep(REJECT_DELAY).await;
             }
             return Err(too_many_requests());
@@ -585,5 +608,32 @@ mod tests {
         assert!(budget.try_reserve_events(event, 0).is_some());
         let watches: Vec<_> = std::iter::from_fn(|| budget.watch_permit(65_535).ok()).collect();
         assert_eq!(watches.len(), 128);
+    }
+
+    #[test]
+    fn only_a_limited_number_of_requests_wait_for_authentication() {
+        let flow_control = &FlowControl::default();
+        let wait = || {
+            Box::pin(async {
+                flow_control
+                    .run_unclassified::<()>(std::pin::pin!(std::future::pending()))
+                    .await
+            })
+        };
+        let mut waiting: Vec<_> = (0..MAX_UNQUEUED).map(|_| wait()).collect();
+        assert!(
+            waiting
+                .iter_mut()
+                .all(|request| request.now_or_never().is_none())
+        );
+        assert!(wait().now_or_never().unwrap().is_err());
+        let cached = std::pin::pin!(async { Ok(()) });
+        assert!(
+            flow_control
+                .run_unclassified(cached)
+                .now_or_never()
+                .unwrap()
+                .is_ok()
+        );
     }
 }

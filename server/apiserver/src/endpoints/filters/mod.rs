@@ -169,7 +169,10 @@ impl Handler {
         for _ in 0..MAX_AUTH_ATTEMPTS {
             context.error_warnings.clear();
             (context.response_permit, context.response_budget) = Default::default();
-            let auth = self.authenticate_and_authorize(context).await?;
+            let auth = self
+                .flow_control
+                .run_unclassified(pin!(self.authenticate_and_authorize(context)))
+                .await?;
             let response = self.route(context, &auth).await;
             if context.is_forwarded {
                 return Ok(self.finish_forwarded(response?, auth, context));
