@@ -15,6 +15,7 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 
+use super::intake::Intake;
 use crate::body::{BodyAborted, panic_trailers};
 use crate::panics;
 
@@ -53,6 +54,7 @@ pub(super) struct ConnectionLimiter {
     send_permits: Arc<Semaphore>,
     /// The weight of the open requests per shard.
     open: Vec<Arc<AtomicU32>>,
+    intakes: Vec<Arc<Intake>>,
     epoch: Instant,
     registry: Mutex<Registry>,
 }
@@ -74,6 +76,7 @@ pub(super) struct ConnectionState {
     requests: AtomicU32,
     /// The same for all connections of the shard.
     open: Arc<AtomicU32>,
+    pub(super) intake: Arc<Intake>,
     /// Milliseconds since `epoch`.
     idle_since: AtomicU64,
     is_evicted: AtomicBool,
@@ -115,6 +118,7 @@ impl ConnectionLimiter {
             slots: Arc::new(Semaphore::new(max as usize)),
             send_permits: Arc::new(Semaphore::new(SEND_PERMITS_PER_SHARD * shards)),
             open: (0..shards).map(|_| Arc::default()).collect(),
+            intakes: (0..shards).map(|_| Arc::default()).collect(),
             epoch: Instant::now(),
             registry: Mutex::default(),
         })
@@ -153,6 +157,7 @@ impl ConnectionLimiter {
             send_permits: self.send_permits.clone(),
             requests: AtomicU32::new(0),
             open: self.open[shard].clone(),
+            intake: self.intakes[shard].clone(),
             idle_since: AtomicU64::new(millis_since(self.epoch)),
             is_evicted: AtomicBool::new(false),
             is_aborted: AtomicBool::new(false),

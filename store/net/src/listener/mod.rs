@@ -15,6 +15,7 @@
 //! A panic in a handler or in its response body fails only that request.
 
 mod coalesce;
+mod intake;
 mod limiter;
 mod request_body;
 mod socket;
@@ -490,7 +491,9 @@ async fn serve(
             content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         busy.charge_head(&request);
         let on_upgrade = request.extensions_mut().remove();
+        let unstarted = (protocol == Protocol::Http2).then(|| state.intake.enter());
         async move {
+            drop(unstarted);
             let (service, peer, upgrade, go_away) = &*connection;
             let mut response = if busy.exceeds_limit() {
                 too_many_requests()
@@ -536,7 +539,10 @@ async fn serve(
                     served.graceful_shutdown()
                 })
             };
-            Coalescing::run(stream, work).await?
+            slot.state
+                .intake
+                .run(pin!(Coalescing::run(stream, work)))
+                .await?
         }
         Protocol::Http1 => {
             let served = hyper::server::conn::http1::Builder::new()
