@@ -176,13 +176,6 @@ impl Object {
 
 /// Like [`is_within`], for unparsed JSON.
 fn is_json_within(json: &str, max_depth: usize) -> bool {
-    // Most objects have too few maps and lists with content to be that deep, and counting those is much faster.
-    let maps = json
-        .match_indices('{')
-        .filter(|(at, _)| json.as_bytes().get(at + 1) != Some(&b'}'));
-    if maps.count() + json.matches('[').count() < max_depth {
-        return true;
-    }
     let (mut bytes, mut depth, mut is_in_string) = (json.bytes(), 0_usize, false);
     while let Some(byte) = bytes.next() {
         match byte {
