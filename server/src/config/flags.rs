@@ -163,6 +163,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "service-cluster-ip-range" Str, "10.96.0.0/12" Supported "IPv4 CIDR for Service cluster IPs. Must be the same on all members.";
     "request-timeout" Duration, "1m0s" Supported "Deadline for Kubernetes requests, except watches, logs, exec, attach, port forwarding and proxies.";
     "http2-max-streams-per-connection" Int(0, U32_MAX), "0" Supported "Maximum number of concurrent streams per connection to the Kubernetes API; 0 means 128.";
+    "api-max-connections" Int(0, U32_MAX), "0" Supported "Maximum number of connections to the Kubernetes API, if the open file limit allows as many; 0 means one for each MiB of memory.";
     "audit-log-path" Str, "" Supported "Path of the audit log, or - for standard output.";
     "audit-policy-file" Str, "" Supported "File with the audit Policy. By default, each request is logged in one line.";
     "audit-log-maxsize" Int(0, 1 << 30), "100" Supported "Size in megabytes at which the audit log is rotated; 0 disables rotation.";

@@ -92,6 +92,8 @@ pub struct Config {
     pub max_concurrent_streams: u32,
     /// The same for the Kubernetes API.
     pub api_max_concurrent_streams: u32,
+    /// The maximum number of connections to the Kubernetes API. By default, it follows the memory.
+    pub api_max_connections: Option<usize>,
     /// How often an idle connection is pinged, if at all.
     pub keepalive_interval: Option<Duration>,
     /// The timeout of a keepalive ping.
@@ -478,6 +480,8 @@ impl Config {
             auth_token: values.string("auth-token").to_owned(),
             auth_token_ttl: Duration::from_secs(values.number("auth-token-ttl")),
             bcrypt_cost: values.number("bcrypt-cost"),
+            api_max_connections: Some(values.number("api-max-connections"))
+                .filter(|&count| count > 0),
             api_max_concurrent_streams: api::max_concurrent_streams(values),
             max_concurrent_streams: values.number("max-concurrent-streams"),
             keepalive_interval: (!keepalive_interval.is_zero()).then_some(keepalive_interval),

@@ -296,12 +296,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     };
     let serve_api = ListenerFactory {
         shards: &shards,
-        options: listener::Options {
-            max_concurrent_streams: config.api_max_concurrent_streams,
-            // A body is not read while its request waits for authentication.
-            connection_window: 512 * 1024,
-            ..serve.options
-        },
+        options: api_listen_options(&config, files),
     };
     let api_listeners = if let Some(state) = cluster_state {
         let on_write = Box::new(move || bundles.reload());
@@ -412,6 +407,21 @@ fn listen_options(config: &Config, files: OpenFiles) -> listener::Options {
             .max_partial_body_bytes
             .max(4 * config.store.max_request_bytes),
         ..defaults
+    }
+}
+
+fn api_listen_options(config: &Config, files: OpenFiles) -> listener::Options {
+    // A hostile connection can hold up to about one MiB.
+    let affordable = || usize::try_from(rlimit::memory() >> 20).unwrap_or(usize::MAX);
+    listener::Options {
+        max_connections: config
+            .api_max_connections
+            .unwrap_or_else(affordable)
+            .min(files.connections),
+        max_concurrent_streams: config.api_max_concurrent_streams,
+        // A body is not read while its request waits for authentication.
+        connection_window: 512 * 1024,
+        ..listen_options(config, files)
     }
 }
 

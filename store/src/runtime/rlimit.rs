@@ -1,6 +1,7 @@
-//! Process resource limits: open files, which are divided among their users here, and address space.
+//! Process resource limits: open files, which are divided among their users here, and memory.
 
-use std::io;
+use std::path::Path;
+use std::{fs, io};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -79,6 +80,34 @@ pub fn address_space(budget: u64) -> io::Result<()> {
     }
 }
 
+/// Returns how many bytes of memory the machine, the control groups and the data limit allow this process.
+pub fn memory() -> u64 {
+    let limits = [
+        system_memory(Path::new("/")),
+        getrlimit(Resource::Data).current,
+    ];
+    limits.into_iter().flatten().min().unwrap_or(u64::MAX)
+}
+
+fn system_memory(root: &Path) -> Option<u64> {
+    let field = |file, prefix| {
+        let text = fs::read_to_string(root.join(file)).ok()?;
+        text.lines()
+            .find_map(|line| line.strip_prefix(prefix).map(str::to_owned))
+    };
+    let machine_kib: u64 = field("proc/meminfo", "MemTotal:")?
+        .trim_end_matches("kB")
+        .trim()
+        .parse()
+        .ok()?;
+    let group = field("proc/self/cgroup", "0::/").unwrap_or_default();
+    let groups = Path::new(&group).ancestors().filter_map(|group| {
+        let limit = fs::read_to_string(root.join("sys/fs/cgroup").join(group).join("memory.max"));
+        limit.ok()?.trim().parse().ok()
+    });
+    groups.chain([machine_kib * 1024]).min()
+}
+
 fn divide(limit: u64) -> OpenFiles {
     let half = (limit - RESERVED_FILES) / 2;
     OpenFiles {
@@ -92,6 +121,23 @@ fn divide(limit: u64) -> OpenFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_memory_is_the_least_of_the_machine_and_the_enclosing_control_groups() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text, expected) in [
+            ("proc/meminfo", "MemTotal:    8 kB\nMemFree: 1 kB\n", 8192),
+            ("proc/self/cgroup", "0::/a.slice/b.service\n", 8192),
+            ("sys/fs/cgroup/a.slice/b.service/memory.max", "max\n", 8192),
+            ("sys/fs/cgroup/a.slice/memory.max", "4096\n", 4096),
+            ("sys/fs/cgroup/memory.max", "1024\n", 1024),
+        ] {
+            let path = root.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+            assert_eq!(system_memory(root.path()), Some(expected), "{file}");
+        }
+    }
 
     #[test]
     fn the_shares_stay_below_the_limit() {

@@ -123,21 +123,28 @@ impl FlowId {
                 },
             ),
         };
-        let name = match (distinguisher, split_service_account_username(&user.name)) {
+        let name = match distinguisher {
             // Anyone can send these requests, so they do not compete with those of users.
             _ if user.name == ANONYMOUS_USER => {
                 level.name += "/anonymous";
                 format!("{schema}//{peer_ip}")
             }
-            // A tenant can create any number of service accounts, so those of a namespace share a flow.
-            ("ByUser", Some((namespace, account))) if namespace != "kube-system" => {
-                format!("{schema}/{}", &user.name[..user.name.len() - account.len()])
-            }
-            ("ByUser", _) => format!("{schema}/{}", user.name),
-            ("ByNamespace", _) => format!("{schema}/{}", attrs.namespace),
+            "ByUser" => format!("{schema}/{}", tenant(user)),
+            "ByNamespace" => format!("{schema}/{}", attrs.namespace),
             _ => schema.to_owned(),
         };
         Some(Self { name, level })
+    }
+}
+
+/// Returns the name that a user's limits apply to. A tenant can create any number of service accounts, so those of a
+/// namespace share one.
+pub(crate) fn tenant(user: &UserInfo) -> &str {
+    match split_service_account_username(&user.name) {
+        Some((namespace, account)) if namespace != "kube-system" => {
+            &user.name[..user.name.len() - account.len()]
+        }
+        _ => &user.name,
     }
 }
 

@@ -256,3 +256,23 @@ fn the_mandatory_flow_control_objects_have_a_fixed_spec() {
             .ok(code);
     }
 }
+
+#[test]
+fn a_tenant_who_fills_the_port_loses_its_own_connections() {
+    let api = Api::start_with(&["--api-max-connections=64".to_owned()]);
+    let watch = format!("{CONFIG_MAPS}?watch=true&fieldSelector=metadata.name=m");
+    let mut oldest = api.watch(&watch);
+    let mut flood = Vec::new();
+    for number in 0..20 {
+        let name = format!("account-{number}");
+        let request = get(&watch).bearer(&api.account(&name));
+        api.create(
+            &format!("{RBAC}/clusterrolebindings"),
+            &binding(&name, "view"),
+        );
+        flood.extend((0..5).map(|_| Watch::open(&api.endpoint, &request).unwrap()));
+    }
+    api.create(CONFIG_MAPS, &config_map("m"));
+    assert_eq!(oldest.next().unwrap().unwrap().name(), "m");
+    assert!(!matches!(flood[0].next(), Ok(Some(_))));
+}

@@ -1,7 +1,7 @@
-//! Limits connections and open requests. Idle connections are evicted first, and a few slots are reserved for loopback.
+//! Limits connections and open requests. A full port evicts connections, and a few slots are reserved for loopback.
 //! Large responses yield periodically, so that they do not starve small ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 
-use super::intake::Intake;
+use super::client::{Client, ClientId};
+use super::fair_queue::FairQueues;
 use crate::body::{BodyAborted, panic_trailers};
 use crate::panics;
 
@@ -54,7 +55,7 @@ pub(super) struct ConnectionLimiter {
     send_permits: Arc<Semaphore>,
     /// The weight of the open requests per shard.
     open: Vec<Arc<AtomicU32>>,
-    intakes: Vec<Arc<Intake>>,
+    queues: Vec<Arc<FairQueues>>,
     epoch: Instant,
     registry: Mutex<Registry>,
 }
@@ -76,7 +77,8 @@ pub(super) struct ConnectionState {
     requests: AtomicU32,
     /// The same for all connections of the shard.
     open: Arc<AtomicU32>,
-    pub(super) intake: Arc<Intake>,
+    pub(super) queues: Arc<FairQueues>,
+    pub(super) client: Client,
     /// Milliseconds since `epoch`.
     idle_since: AtomicU64,
     is_evicted: AtomicBool,
@@ -118,13 +120,13 @@ impl ConnectionLimiter {
             slots: Arc::new(Semaphore::new(max as usize)),
             send_permits: Arc::new(Semaphore::new(SEND_PERMITS_PER_SHARD * shards)),
             open: (0..shards).map(|_| Arc::default()).collect(),
-            intakes: (0..shards).map(|_| Arc::default()).collect(),
+            queues: (0..shards).map(|_| FairQueues::new()).collect(),
             epoch: Instant::now(),
             registry: Mutex::default(),
         })
     }
 
-    /// Waits for a free slot, evicting idle connections in the meantime.
+    /// Waits for a free slot, evicting connections in the meantime.
     pub(super) async fn acquire(&self) -> ConnectionPermit {
         loop {
             let slot = tokio::time::timeout(EVICTION_INTERVAL, self.slots.clone().acquire_owned());
@@ -157,7 +159,8 @@ impl ConnectionLimiter {
             send_permits: self.send_permits.clone(),
             requests: AtomicU32::new(0),
             open: self.open[shard].clone(),
-            intake: self.intakes[shard].clone(),
+            queues: self.queues[shard].clone(),
+            client: Client::default(),
             idle_since: AtomicU64::new(millis_since(self.epoch)),
             is_evicted: AtomicBool::new(false),
             is_aborted: AtomicBool::new(false),
@@ -193,7 +196,7 @@ impl ConnectionLimiter {
         (self.max as usize / HEADROOM_DIVISOR).max(MIN_HEADROOM)
     }
 
-    /// Evicts idle connections if too few slots are free.
+    /// Evicts connections if too few slots are free.
     fn evict_if_needed(&self, registry: &mut Registry) {
         let now = Instant::now();
         let is_due =
@@ -204,7 +207,7 @@ impl ConnectionLimiter {
         {
             return;
         }
-        let evicted = registry.evict_idle(2 * self.headroom(), millis_since(self.epoch));
+        let evicted = registry.evict(2 * self.headroom(), millis_since(self.epoch));
         registry.last_scan = Some(now);
         if is_due(registry.last_warning, WARN_INTERVAL) {
             registry.last_warning = Some(now);
@@ -212,7 +215,7 @@ impl ConnectionLimiter {
                 open,
                 max = self.max,
                 closed = evicted,
-                "too many connections; closing the longest idle ones, new connections wait for a free slot"
+                "too many connections; closing idle ones or those of the client with the most, new connections wait for a free slot"
             );
         }
     }
@@ -223,27 +226,38 @@ fn millis_since(epoch: Instant) -> u64 {
 }
 
 impl Registry {
-    /// Evicts up to `count` of the connections that have been idle longest. Returns how many were evicted.
-    fn evict_idle(&self, count: usize, now: u64) -> usize {
-        let is_leaving = |state: &Arc<ConnectionState>| state.is_evicted.load(Ordering::Relaxed);
+    /// Evicts up to `count` connections, and returns how many. If the client with the most connections has more than
+    /// that, they are its own, even if they are busy. Otherwise, they are those that have been idle longest.
+    fn evict(&self, count: usize, now: u64) -> usize {
         let all = self.connections.values();
-        let (leaving, staying): (Vec<_>, Vec<_>) = all.partition(|state| is_leaving(state));
-        let is_idle = |state: &&Arc<ConnectionState>| {
-            !state.is_busy() && state.idle_since.load(Ordering::Relaxed) + MIN_IDLE_MS <= now
-        };
-        let mut idle: Vec<_> = staying.into_iter().filter(is_idle).collect();
-        let count = count.saturating_sub(leaving.len());
-        if count < idle.len() {
-            idle.select_nth_unstable_by_key(count, |state| {
-                state.idle_since.load(Ordering::Relaxed)
-            });
-            idle.truncate(count);
+        let (leaving, mut candidates): (Vec<_>, Vec<_>) =
+            all.partition(|state| state.is_evicted.load(Ordering::Relaxed));
+        let mut counts = HashMap::<ClientId, usize>::new();
+        for state in &candidates {
+            *counts.entry(state.client.id()).or_default() += 1;
         }
-        for state in &idle {
+        let largest = counts
+            .into_iter()
+            .max_by_key(|&(_, connections)| connections);
+        let largest = largest
+            .filter(|&(client, connections)| client != ClientId::UNKNOWN && connections > count);
+        let idle_since = |state: &ConnectionState| state.idle_since.load(Ordering::Relaxed);
+        candidates.retain(|state| match largest {
+            Some((client, _)) => state.client.id() == client,
+            None => !state.is_busy() && idle_since(state) + MIN_IDLE_MS <= now,
+        });
+        // Other threads change these keys meanwhile, so each is read once.
+        candidates.sort_by_cached_key(|state| (state.is_busy(), idle_since(state)));
+        candidates.truncate(count.saturating_sub(leaving.len()));
+        for state in &candidates {
             state.is_evicted.store(true, Ordering::Relaxed);
+            // A watch would use all of the time for a graceful shutdown, while new clients wait.
+            state
+                .is_aborted
+                .fetch_or(largest.is_some() && state.is_busy(), Ordering::Relaxed);
             state.eviction.notify_one();
         }
-        idle.len()
+        candidates.len()
     }
 }
 

@@ -4,7 +4,9 @@
 //! serves both HTTP/2 and HTTP/1.1, and optionally both TLS and plaintext. The first bytes determine the protocol.
 //!
 //! Limits, and what happens when each is reached:
-//! - connections: the longest idle ones are evicted, and the last slots are reserved for loopback;
+//! - connections: those of a client that has very many are evicted, or else the longest idle ones, and the last slots are
+//!   reserved for loopback;
+//! - bytes read from one client without a pause: its connections take turns;
 //! - memory for partially received requests: the request that has been idle longest fails;
 //! - time to complete the handshake and send the first byte, and between two HTTP/1.1 requests: the connection is
 //!   closed;
@@ -14,8 +16,9 @@
 //!
 //! A panic in a handler or in its response body fails only that request.
 
+mod client;
 mod coalesce;
-mod intake;
+mod fair_queue;
 mod limiter;
 mod request_body;
 mod socket;
@@ -30,7 +33,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+pub use client::Client;
 use coalesce::Coalescing;
+use fair_queue::FairStream;
 use futures_util::future::BoxFuture;
 use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -140,6 +145,8 @@ pub struct Peer {
     pub client_certificate: Option<PresentedCertificate>,
     /// The user named by the certificate, if `--client-cert-auth` is set. As in etcd, JSON gateway requests have none.
     pub user: Option<Arc<str>>,
+    /// The client that the connection counts against.
+    pub client: Client,
     /// See [`Peer::state`].
     pub state: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
 }
@@ -168,7 +175,7 @@ impl Peer {
 }
 
 /// The transport below HTTP.
-type Stream = Either<RawStream, Box<TlsStream<RawStream>>>;
+type Stream = Either<FairStream<RawStream>, Box<TlsStream<FairStream<RawStream>>>>;
 
 /// A connection after its handshake.
 struct Accepted {
@@ -192,6 +199,7 @@ async fn negotiate(
     address: SocketAddr,
     schemes: AllowedSchemes,
     tls: Option<&Arc<Tls>>,
+    state: &ConnectionState,
 ) -> io::Result<Accepted> {
     let mut first = [0; PREFACE.len()];
     let [mut backoff, max_backoff] = SNIFF_BACKOFF;
@@ -201,7 +209,12 @@ async fn negotiate(
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         if let Some(tls) = tls.filter(|_| schemes.tls && first[0] == HANDSHAKE) {
-            let mut accepted = tls.accept(stream).await?;
+            let mut accepted = tls.accept(FairStream::new(stream)).await?;
+            accepted
+                .stream
+                .get_mut()
+                .0
+                .join(state.queues.clone(), state.client.clone());
             // Wait for the first byte here, under the handshake timeout: nothing else would close a silent HTTP/2
             // connection.
             if accepted.stream.fill_buf().await?.is_empty() {
@@ -218,6 +231,7 @@ async fn negotiate(
                     is_secure: true,
                     client_certificate: accepted.client_certificate,
                     user: accepted.user,
+                    client: state.client.clone(),
                     state: Arc::default(),
                 },
             });
@@ -233,6 +247,8 @@ async fn negotiate(
         tokio::time::sleep(backoff).await;
         backoff = (2 * backoff).min(max_backoff);
     };
+    let mut stream = FairStream::new(stream);
+    stream.join(state.queues.clone(), state.client.clone());
     Ok(Accepted {
         stream: Either::Left(stream),
         protocol,
@@ -241,6 +257,7 @@ async fn negotiate(
             is_secure: false,
             client_certificate: None,
             user: None,
+            client: state.client.clone(),
             state: Arc::default(),
         },
     })
@@ -462,7 +479,7 @@ async fn serve(
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let options = &shared.options;
     let mut stop = shared.stop.clone();
-    let negotiate = negotiate(stream, address, schemes, shared.tls.as_ref());
+    let negotiate = negotiate(stream, address, schemes, shared.tls.as_ref(), &slot.state);
     let accepted = tokio::select! {
         accepted = tokio::time::timeout(options.handshake_timeout, negotiate) => accepted?,
         _ = stop.wait_for(|is_stopping| *is_stopping) => return Ok(()),
@@ -491,9 +508,7 @@ async fn serve(
             content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         busy.charge_head(&request);
         let on_upgrade = request.extensions_mut().remove();
-        let unstarted = (protocol == Protocol::Http2).then(|| state.intake.enter());
         async move {
-            drop(unstarted);
             let (service, peer, upgrade, go_away) = &*connection;
             let mut response = if busy.exceeds_limit() {
                 too_many_requests()
@@ -539,10 +554,7 @@ async fn serve(
                     served.graceful_shutdown()
                 })
             };
-            slot.state
-                .intake
-                .run(pin!(Coalescing::run(stream, work)))
-                .await?
+            Coalescing::run(stream, work).await?
         }
         Protocol::Http1 => {
             let served = hyper::server::conn::http1::Builder::new()
@@ -805,7 +817,17 @@ mod tests {
             plain: true,
             tls: false,
         };
-        let mut accepting = pin!(negotiate(Either::Left(stream), address, schemes, None));
+        let limiter = ConnectionLimiter::new(10, 1);
+        let slot = limiter
+            .register(limiter.acquire().await, address, 0)
+            .unwrap();
+        let mut accepting = pin!(negotiate(
+            Either::Left(stream),
+            address,
+            schemes,
+            None,
+            &slot.state
+        ));
         let mut polls = 0;
         let polling = std::future::poll_fn(|context| {
             polls += 1;

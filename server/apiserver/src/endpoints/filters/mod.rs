@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_machinery::auth::{Attributes, UserInfo};
+use holdfast_machinery::auth::{ANONYMOUS_USER, Attributes, UserInfo};
 use holdfast_machinery::meta::status::{Reason, Status};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody};
@@ -24,7 +24,7 @@ use super::Handler;
 use super::handlers::LazyBody;
 use crate::audit::AuditContext;
 use crate::authentication::preconditions::AuthContext;
-use crate::flowcontrol::{BudgetPermit, ResponseBudget};
+use crate::flowcontrol::{BudgetPermit, ResponseBudget, tenant};
 use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::path::Path;
@@ -74,6 +74,7 @@ impl Handler {
         peer: &Peer,
         request: http::Request<RequestBody>,
     ) -> Response<Body> {
+        peer.client.set_anonymous();
         let cross_site_check = cross_site::check(&request, !peer.is_secure);
         let (head, body) = request.into_parts();
         let mut context = RequestContext {
@@ -238,6 +239,9 @@ impl Handler {
             audit_context.annotate("holdfast/authentication-failure", &message);
             Status::new(Reason::Unauthorized, "Unauthorized")
         })?;
+        if auth.user.name != ANONYMOUS_USER {
+            peer.client.set_authenticated(tenant(&auth.user));
+        }
         context.user = Some(auth.user.clone());
         if Self::is_impersonating(&info.headers) {
             Box::pin(self.impersonate(&mut auth, &info.headers)).await?;
