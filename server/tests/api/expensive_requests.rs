@@ -179,3 +179,48 @@ async fn a_transaction_that_reads_too_many_keys_is_rejected() {
         "{rejected}"
     );
 }
+
+#[test]
+fn many_references_to_a_large_object_do_not_block_a_thread() {
+    let api = Api::start();
+    let finalizers = items_of_size(500_000, |number| json!(format!("a.b/{number}")));
+    let claim = json!({
+        "metadata": { "name": "large", "finalizers": finalizers },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    });
+    api.create("/api/v1/namespaces/default/persistentvolumeclaims", &claim);
+    let volume = |number| json!({ "name": format!("v{number}"), "persistentVolumeClaim": { "claimName": "large" } });
+    let mut large = crate::harness::pod("large");
+    large["spec"]["volumes"] = json!(items_of_size(500_000, volume));
+    large["spec"]["nodeName"] = json!("n1");
+    api.create(PODS, &large);
+    let secret = http_client::get("/api/v1/namespaces/default/secrets/unrelated");
+    api.send(
+        &secret
+            .header("impersonate-user", "system:node:n1")
+            .header("impersonate-group", "system:nodes"),
+    )
+    .ok(403);
+
+    let endpoint = json!({ "addresses": ["192.0.2.1"], "targetRef": { "kind": "Pod", "namespace": "default", "name": "large" } });
+    let slice = json!({
+        "metadata": { "generateName": "web-", "labels": { "kubernetes.io/service-name": "web" } }, "addressType": "IPv4",
+        "ports": [{ "name": "http", "port": 80 }], "endpoints": vec![endpoint; 1000],
+    });
+    for _ in 0..30 {
+        api.create(
+            "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices",
+            &slice,
+        );
+    }
+    // This request would decode the pod for many minutes.
+    let mut connection = api.connect();
+    connection
+        .write(&http_client::get(
+            "/api/v1/namespaces/default/services/web:http/proxy/",
+        ))
+        .unwrap();
+    for _ in 0..4 {
+        api.read(CONFIG_MAPS);
+    }
+}

@@ -1,5 +1,7 @@
 //! The Node authorizer: a kubelet may access the objects that belong to its node or that its pods use.
 
+use std::collections::BTreeSet;
+
 use holdfast_machinery::auth::node_authorizer::{
     Decision as NodeDecision, readable_names, volume_references_secret,
 };
@@ -11,7 +13,7 @@ use holdfast_machinery::selector::Selector;
 use super::{Authorizer, Decision};
 use crate::authentication::preconditions::{AuthPreconditions, require_resource_version};
 use crate::meta;
-use crate::storage::list::{Cursor, ListQuery};
+use crate::storage::list::{Cursor, ListQuery, TimeSlice};
 use crate::storage::predicate::SelectionPredicate;
 use crate::storage::{Snapshot, codec};
 
@@ -121,7 +123,8 @@ impl Authorizer {
         // The name of an ephemeral volume's claim is the only one that does not occur in the pod.
         let needle = if resource == CLAIMS { "" } else { name };
         let mut pods = self.pods_on(snapshot, node, namespace).await?;
-        while let Some((key, pod)) = next_containing(&mut pods, needle).await? {
+        let mut time = TimeSlice::start();
+        while let Some((key, pod)) = next_containing(&mut pods, needle, &mut time).await? {
             if readable_names(&pod, resource)
                 .iter()
                 .any(|item| item == name)
@@ -142,9 +145,12 @@ impl Authorizer {
         preconditions: &mut AuthPreconditions,
     ) -> Result<bool, Status> {
         let mut pods = self.pods_on(snapshot, node, "").await?;
-        while let Some((pod_key, pod)) = next_containing(&mut pods, CLAIM_NEEDLE).await? {
+        let mut time = TimeSlice::start();
+        while let Some((pod_key, pod)) = next_containing(&mut pods, CLAIM_NEEDLE, &mut time).await?
+        {
             let pod_namespace = meta::field(&pod, "namespace");
-            for claim_name in readable_names(&pod, CLAIMS) {
+            for claim_name in BTreeSet::from_iter(readable_names(&pod, CLAIMS)) {
+                time.yield_if_used().await;
                 let (_, claim) =
                     self.storage
                         .get_builtin(snapshot, ("", CLAIMS), pod_namespace, &claim_name)?;
@@ -198,8 +204,10 @@ impl Authorizer {
 async fn next_containing(
     pods: &mut Cursor,
     needle: &str,
+    time: &mut TimeSlice,
 ) -> Result<Option<(String, Value)>, Status> {
     while let Some(record) = pods.next().await? {
+        time.yield_if_used().await;
         if codec::contains(&record.value, needle) {
             let pod = codec::decode(
                 &record.value,

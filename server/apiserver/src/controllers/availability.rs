@@ -106,10 +106,11 @@ async fn check(registry: &Registry, backend: &Backend) -> Result<Value, Failure>
             )
         })?["name"]
             .text();
-        let endpoints = registry
-            .ready_endpoints(namespace, name, port)
+        let endpoint = registry
+            .ready_endpoint(namespace, name, port, |_| true)
+            .await
             .map_err(|error| ("EndpointsAccessError", error.message))?;
-        if endpoints.is_empty() {
+        if endpoint.is_none() {
             return Err((
                 "MissingEndpoints",
                 format!("endpointslices for {title} have no addresses with port name {port:?}"),

@@ -22,6 +22,7 @@ use super::filters::RequestContext;
 use crate::aggregator::Backend;
 use crate::authentication::preconditions::AuthContext;
 use crate::error::method_not_allowed;
+use crate::flowcontrol::RequestClass;
 use crate::flowcontrol::pacer::CHEAP_WITHOUT_SEAT;
 use crate::proxy::{self, rewrite, websocket};
 use crate::registry::core::location::connect_options;
@@ -202,7 +203,19 @@ impl Handler {
         let info = context.info.clone();
         let (prefix, path) = split_proxy_path(info.uri.path(), request.resource.namespaced);
         let options = self.admit(context, request, path).await?;
-        let location = self.registry.proxy_location(&request.target)?;
+        let location = {
+            // Finding an endpoint reads all EndpointSlices of the namespace.
+            let class = if request.target.plural == "services" {
+                RequestClass::List
+            } else {
+                RequestClass::Get
+            };
+            let _seat = self
+                .flow_control
+                .seat(self.classifier.flow(context, &request.auth.user), class, 0)
+                .await?;
+            self.registry.proxy_location(&request.target).await?
+        };
         let query = info
             .uri
             .query()

@@ -11,6 +11,7 @@ use crate::meta;
 use crate::proxy::authority;
 use crate::registry::Registry;
 use crate::request::path::{Query, Target};
+use crate::storage::list::TimeSlice;
 
 /// The port of a kubelet whose node does not report one.
 const DEFAULT_KUBELET_PORT: i64 = 10250;
@@ -136,7 +137,7 @@ impl Registry {
     }
 
     /// Returns the backend of a node, a pod or a Service. Its name in the path is `[scheme:]name[:port]`.
-    pub(crate) fn proxy_location(&self, target: &Target) -> Result<ProxyLocation, Status> {
+    pub(crate) async fn proxy_location(&self, target: &Target) -> Result<ProxyLocation, Status> {
         let invalid = || {
             Status::bad_request(format!(
                 "invalid {} request {:?}",
@@ -169,7 +170,10 @@ impl Registry {
                 authority(&host, port)
             }
             "pods" => pod_authority(&self.get_core("pods", &target.namespace, name)?, port)?,
-            _ => self.service_authority(&target.namespace, name, port)?,
+            _ => {
+                self.service_authority(&target.namespace, name, port)
+                    .await?
+            }
         };
         Ok(ProxyLocation {
             origin: format!("{scheme}://{authority}"),
@@ -177,15 +181,16 @@ impl Registry {
         })
     }
 
-    /// Returns the ready endpoints of a Service for a named port, each with its port number.
-    pub(crate) fn ready_endpoints(
+    /// Returns the address and the named port of a random endpoint of a Service that is ready and eligible.
+    pub(crate) async fn ready_endpoint(
         &self,
         namespace: &str,
         service: &str,
         port_name: &str,
-    ) -> Result<Vec<(Value, Value)>, Status> {
+        is_eligible: impl Fn(&Value) -> bool,
+    ) -> Result<Option<String>, Status> {
         let slices = meta::builtin("discovery.k8s.io", "v1", "endpointslices");
-        let mut found = Vec::new();
+        let (mut found, mut highest_rank, mut time) = (None, [0; 4], TimeSlice::start());
         for slice in self
             .storage
             .list_decoded(&self.storage.snapshot(), slices, namespace)
@@ -198,19 +203,34 @@ impl Registry {
             if let Some(port) = port
                 .filter(|_| slice["metadata"]["labels"]["kubernetes.io/service-name"] == service)
             {
-                let ready = slice["endpoints"]
-                    .items()
-                    .iter()
-                    .filter(|endpoint| endpoint["conditions"]["ready"] != false);
-                found.extend(ready.map(|endpoint| (endpoint.clone(), port["port"].clone())));
+                for endpoint in slice["endpoints"].items() {
+                    let rank = meta::random();
+                    if rank >= highest_rank
+                        && endpoint["conditions"]["ready"] != false
+                        && is_eligible(endpoint)
+                    {
+                        highest_rank = rank;
+                        found = Some(authority(
+                            endpoint["addresses"][0].text(),
+                            &port["port"].to_string(),
+                        ));
+                    }
+                    time.yield_if_used().await;
+                }
             }
+            time.yield_if_used().await;
         }
         Ok(found)
     }
 
     /// Returns a random endpoint. It must be a pod of the namespace: whoever can write EndpointSlices could otherwise
     /// reach any address through the server.
-    fn service_authority(&self, namespace: &str, name: &str, port: &str) -> Result<String, Status> {
+    async fn service_authority(
+        &self,
+        namespace: &str,
+        name: &str,
+        port: &str,
+    ) -> Result<String, Status> {
         let unavailable = |message| Status::new(Reason::ServiceUnavailable, message);
         let mut port_name = port.to_owned();
         if let Ok(number) = port.parse::<i64>() {
@@ -226,10 +246,7 @@ impl Registry {
             })?;
             found["name"].text().clone_into(&mut port_name);
         }
-        let mut endpoints = self.ready_endpoints(namespace, name, &port_name)?;
-        let first = usize::from(u16::from_be_bytes(meta::random())) % endpoints.len().max(1);
-        endpoints.rotate_left(first);
-        let is_pod = |(endpoint, _): &&(Value, Value)| {
+        let is_pod = |endpoint: &Value| {
             let pod = self
                 .get_core("pods", namespace, endpoint["targetRef"]["name"].text())
                 .unwrap_or_default();
@@ -239,13 +256,10 @@ impl Registry {
                     .iter()
                     .any(|ip| ip["ip"] == endpoint["addresses"][0])
         };
-        let found = endpoints.iter().find(is_pod);
-        let (endpoint, port) = found
-            .ok_or_else(|| unavailable(format!("no endpoints available for service {name:?}")))?;
-        Ok(authority(
-            endpoint["addresses"][0].text(),
-            &port.to_string(),
-        ))
+        let found = self
+            .ready_endpoint(namespace, name, &port_name, is_pod)
+            .await?;
+        found.ok_or_else(|| unavailable(format!("no endpoints available for service {name:?}")))
     }
 
     fn kubelet_origin(&self, node: &str) -> Result<String, Status> {
