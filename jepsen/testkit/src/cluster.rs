@@ -80,11 +80,11 @@ impl Cluster {
     /// Routes all traffic between members through a proxy, which [`Self::partition`] needs.
     #[must_use]
     pub fn partitionable(mut self) -> Self {
-        let proxy = PartitionProxy::new();
+        let proxy = PartitionProxy::new().unwrap();
         for (index, url) in self.peers.iter().enumerate() {
             let (scheme, advertised) = url.split_once("://").unwrap();
             let listening = ([127, 0, 0, 1], free_port()).into();
-            proxy.forward(advertised, index, listening);
+            proxy.forward(advertised, index, listening).unwrap();
             self.flags[index].push(format!("--listen-peer-urls={scheme}://{listening}"));
         }
         self.proxy = Some(proxy);

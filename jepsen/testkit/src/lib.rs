@@ -9,6 +9,7 @@ pub mod disk;
 pub mod fault;
 pub mod http;
 mod node;
+#[path = "../../../server/src/cli/dev/proxy.rs"]
 mod partition;
 mod ports;
 mod programs;

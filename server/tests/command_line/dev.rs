@@ -1,6 +1,6 @@
 //! `holdfast dev`, which starts a local cluster, and `holdfast status`, which reports its health.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc::{Receiver, channel};
@@ -27,11 +27,16 @@ struct Dev {
 
 impl Dev {
     fn start(dir: &Path, base_port: u16, extra_flags: &[&str]) -> Self {
-        let mut child = Command::new(HOLDFAST)
+        let mut command = Command::new(HOLDFAST);
+        command
             .args(["dev", "--base-port", &base_port.to_string(), "--data-dir"])
-            .arg(dir)
-            .args(extra_flags)
-            .stdin(Stdio::null())
+            .arg(dir);
+        Self::spawn(command.args(extra_flags), dir, base_port)
+    }
+
+    fn spawn(command: &mut Command, dir: &Path, base_port: u16) -> Self {
+        let mut child = command
+            .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit())
             .spawn()
@@ -124,9 +129,9 @@ fn status(arguments: &[&str]) -> (Option<i32>, String) {
     (status.code(), String::from_utf8(stdout).unwrap())
 }
 
-fn restart(dir: &Path, name: &str) -> (Option<i32>, String) {
+fn control(dir: &Path, command: &str) -> (Option<i32>, String) {
     let Output { status, stderr, .. } = Command::new(HOLDFAST)
-        .args(["dev", "restart", name, "--data-dir"])
+        .args(format!("dev {command} --data-dir").split(' '))
         .arg(dir)
         .output()
         .unwrap();
@@ -220,7 +225,7 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
         if is_paused {
             kill_process(before, Signal::STOP).unwrap();
         }
-        let (code, text) = restart(dir.path(), name);
+        let (code, text) = control(dir.path(), &format!("restart {name}"));
         assert_eq!(
             (code, &*text),
             (Some(0), &*format!("{name} has restarted.\n"))
@@ -228,12 +233,12 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
         dev.wait_for(&format!("Restarting {name}."));
         pids.push(dev.pid_after(name, Some(before)));
     }
-    let (code, text) = restart(dir.path(), "n4");
+    let (code, text) = control(dir.path(), "restart n4");
     assert!(text.contains("there are n1, n2, n3"), "{text}");
     assert_eq!(code, Some(1));
 
     assert_eq!(dev.terminate(), Some(0));
-    let (code, text) = restart(dir.path(), "n1");
+    let (code, text) = control(dir.path(), "restart n1");
     assert!(text.contains("no holdfast dev is running"), "{text}");
     assert_eq!(code, Some(1));
     assert!(pids.iter().all(|pid| !is_running(*pid)));
@@ -245,6 +250,41 @@ fn three_nodes_start_one_is_killed_and_restarted_and_all_stop() {
     let text = startup_error(dir.path(), &["--fresh"]);
     assert!(text.contains("another holdfast dev"), "{text}");
     assert_eq!(dev.terminate(), Some(0));
+}
+
+#[test]
+fn a_key_cuts_the_leader_off_even_across_its_restart_and_another_heals() {
+    let (dir, base_port) = (TempDir::new().unwrap(), holdfast_testkit::free_base_port());
+    let line = format!(
+        "exec {HOLDFAST} dev --etcd-only --base-port {base_port} --data-dir {}",
+        dir.path().display()
+    );
+    let mut terminal = Command::new("script");
+    let mut dev = Dev::spawn(
+        terminal.args(["-qfc", &line, "/dev/null"]),
+        dir.path(),
+        base_port,
+    );
+    let mut keys = dev.child.stdin.take().unwrap();
+    dev.wait_for("All nodes are ready;");
+    keys.write_all(b"p").unwrap();
+    let line = dev.wait_for("Partitioned: ");
+    let name = &line.split_once("Partitioned: ").unwrap().1[..2];
+    dev.wait_for("is the leader now.");
+    assert_eq!(control(dir.path(), &format!("restart {name}")).0, Some(0));
+    assert_eq!(dev.status().0, Some(1));
+    for (command, error) in [
+        ("partition n4", "there is no node"),
+        ("partition n1 n2 n3", "a node on each side"),
+    ] {
+        let (code, text) = control(dir.path(), command);
+        assert!(code == Some(1) && text.contains(error), "{text}");
+    }
+    keys.write_all(b"h").unwrap();
+    dev.wait_for("All nodes can reach each other.");
+    eventually("a healthy cluster", || dev.status().0 == Some(0));
+    keys.write_all(b"\x03").unwrap();
+    dev.wait_for("All nodes have stopped.");
 }
 
 #[test]

@@ -50,16 +50,21 @@ impl Topology {
         (1..=self.nodes).map(|number| format!("n{number}"))
     }
 
-    /// Returns the client, peer and Kubernetes API ports of the node with this zero-based index.
-    pub(super) fn ports(self, index: u16) -> [u16; 3] {
-        let client = self.base_port + 10 * index;
-        [client, client + 1, client + 2]
+    /// Returns the ports of the node with this zero-based index: for clients, for peers, for the Kubernetes API, and the
+    /// one to which the proxy forwards peers.
+    pub(super) fn ports(self, index: u16) -> [u16; 4] {
+        [0, 1, 2, 3].map(|offset| self.base_port + 10 * index + offset)
     }
 }
 
 /// Returns the path of the file that requests a restart of a node from the running `holdfast dev`.
 pub(super) fn restart_file(path: &Path, name: &str) -> PathBuf {
     path.join(format!("{name}.restart"))
+}
+
+/// Returns the path of the file that requests a partition. It lists the nodes of one side, or none to heal.
+pub(super) fn partition_file(path: &Path) -> PathBuf {
+    path.join("partition.request")
 }
 
 /// Returns the topology of the `holdfast dev` that is running in a directory, if any.
@@ -304,8 +309,8 @@ mod tests {
             etcd_only: false,
             peer_ca: true,
         };
-        assert_eq!(topology.ports(0), [2379, 2380, 2381]);
-        assert_eq!(topology.ports(2), [2399, 2400, 2401]);
+        assert_eq!(topology.ports(0), [2379, 2380, 2381, 2382]);
+        assert_eq!(topology.ports(2), [2399, 2400, 2401, 2402]);
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! `holdfast dev`: runs a local cluster for evaluation and tests.
 //!
 //! Each node is a child process of the same binary. The nodes do not outlive this process: their standard input is a
-//! pipe from it, and they exit when that is closed.
+//! pipe from it, and they exit when that is closed. They reach each other through a proxy in this process, which can
+//! partition them.
 
+mod control;
 mod dir;
 mod keyboard;
 mod process;
-mod restart;
+mod proxy;
 mod screen;
 
 use std::collections::BTreeMap;
@@ -22,10 +24,11 @@ use holdfast_net::tls::Tls;
 use holdfast_store::internal::version::HOLDFAST_VERSION;
 use rustix::process::Signal;
 
+use self::control::{Control, describe_partition};
 use self::dir::DevDir;
 use self::keyboard::Keyboard;
 use self::process::Process;
-use self::restart::RestartArgs;
+use self::proxy::PartitionProxy;
 use self::screen::Screen;
 use crate::cli::format::{Align, table};
 use crate::config::Config;
@@ -44,8 +47,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-const DEFAULT_DIR: &str = "holdfast-dev";
-
 /// Run a local cluster for evaluation or tests
 ///
 /// Each node is a process with its own data directory, log and ports. Ctrl-C or SIGTERM stops them.
@@ -55,6 +56,9 @@ const DEFAULT_DIR: &str = "holdfast-dev";
 /// number or run `holdfast dev restart n1` in another terminal. If this process is killed, the
 /// nodes exit too.
 ///
+/// To cut the leader off from the other nodes, press p. To end the partition, press h. In another
+/// terminal, use `holdfast dev partition n1` and `holdfast dev heal`.
+///
 ///   node   client port   peer port   data directory    log
 ///   n1     2379          2380        holdfast-dev/n1   holdfast-dev/n1.log
 ///   n2     2389          2390        holdfast-dev/n2   holdfast-dev/n2.log
@@ -63,14 +67,14 @@ const DEFAULT_DIR: &str = "holdfast-dev";
 #[command(verbatim_doc_comment, args_conflicts_with_subcommands = true)]
 pub(super) struct DevArgs {
     #[command(subcommand)]
-    command: Option<DevCommand>,
+    command: Option<Control>,
     /// The number of nodes. Three tolerate one failure, five tolerate two [default: 3]
     #[arg(long, value_parser = PossibleValuesParser::new(["1", "3", "5"]).try_map(|n| n.parse::<u16>()))]
     nodes: Option<u16>,
     /// The directory for the nodes' data directories and logs
-    #[arg(long, default_value = DEFAULT_DIR)]
+    #[arg(long, global = true, default_value = "holdfast-dev")]
     data_dir: PathBuf,
-    /// The first node's client port. Its peer and Kubernetes API ports follow. Each further node adds 10 [default:
+    /// The first node's client port. It also uses the next three ports. Each further node adds 10 [default:
     /// 2379]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_000))]
     base_port: Option<u16>,
@@ -85,34 +89,19 @@ pub(super) struct DevArgs {
     fresh: bool,
 }
 
-#[derive(Debug, clap::Subcommand)]
-enum DevCommand {
-    /// Restart a node of the running cluster
-    Restart(RestartArgs),
-}
-
-/// Runs the cluster until a signal arrives, or restarts one of its nodes.
+/// Runs the cluster until a signal arrives, or sends a request to the running one.
 pub(super) fn run(args: &DevArgs) -> ExitCode {
-    if let Some(DevCommand::Restart(args)) = &args.command {
-        return restart(args);
-    }
-    match launch(args) {
-        Ok(code) => code,
-        Err(error) => {
-            let _ = writeln!(io::stderr(), "holdfast dev: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-/// Requests a node restart from the running `holdfast dev`.
-fn restart(args: &RestartArgs) -> ExitCode {
-    let (message, code) = match restart::restart(args) {
-        Ok(()) => (format!("{} has restarted.", args.name), ExitCode::SUCCESS),
-        Err(error) => (format!("holdfast dev restart: {error}"), ExitCode::FAILURE),
+    let result = match &args.command {
+        None => launch(args),
+        Some(command) => command.run(&args.data_dir).map(|message| {
+            let _ = writeln!(io::stderr(), "{message}");
+            ExitCode::SUCCESS
+        }),
     };
-    let _ = writeln!(io::stderr(), "{message}");
-    code
+    result.unwrap_or_else(|error| {
+        let _ = writeln!(io::stderr(), "holdfast dev: {error}");
+        ExitCode::FAILURE
+    })
 }
 
 fn launch(args: &DevArgs) -> Result<ExitCode, BoxError> {
@@ -137,6 +126,12 @@ fn launch(args: &DevArgs) -> Result<ExitCode, BoxError> {
     processes
         .iter_mut()
         .for_each(|node| node.set_dialer(&dialer));
+    let proxy = PartitionProxy::new()?;
+    for (index, node) in processes.iter().enumerate() {
+        proxy.forward(&node.peer, index, node.peer_listen)?;
+    }
+    // A request may be left from an earlier run.
+    let _ = std::fs::remove_file(dir::partition_file(&args.data_dir));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -145,14 +140,16 @@ fn launch(args: &DevArgs) -> Result<ExitCode, BoxError> {
         let signals = Signals::new(false)?;
         let members: Vec<_> = processes.iter().map(Process::initial_cluster).collect();
         let members = members.join(",");
-        for process in &mut processes {
+        for (index, process) in processes.iter_mut().enumerate() {
             process.clear_restart_request();
-            process.start(&members)?;
+            proxy.set_pid(index, process.start(&members)?);
         }
         let mut cluster = Cluster {
             last_state: vec![String::new(); processes.len()],
             processes,
             members,
+            proxy,
+            cut_off: Vec::new(),
             data_dir: args.data_dir.clone(),
             tls: dir.topology().tls.then(|| dir.certificates()),
             has_api: !dir.topology().etcd_only,
@@ -179,6 +176,9 @@ struct Cluster {
     processes: Vec<Process>,
     /// The value of `--initial-cluster`.
     members: String,
+    proxy: PartitionProxy,
+    /// The nodes on one side of the partition, if there is one.
+    cut_off: Vec<String>,
     data_dir: PathBuf,
     /// The certificate directory, if clients need TLS.
     tls: Option<PathBuf>,
@@ -233,8 +233,11 @@ impl Cluster {
         if self.processes.len() > 1 {
             message.push_str(&format!(
                 "Kill a node, watch the others continue, and restart it:\n  \
-                 kill -9 $(cat {dir}/n1/member/lock)\n  {}\n",
-                self.restart_command("n1")
+                 kill -9 $(cat {dir}/n1/member/lock)\n  {}\n\
+                 Cut a node off from the others, and end the partition:\n  {}\n  {}\n",
+                self.restart_command("n1"),
+                self.command("partition n1", "p, for the leader,"),
+                self.command("heal", "h"),
             ));
         }
         message.push_str(
@@ -265,17 +268,45 @@ impl Cluster {
         }
     }
 
-    /// Restarts a node when its number is pressed.
+    /// Restarts a node when its number is pressed, cuts the leader off on `p`, and heals on `h`.
     fn handle_key(&mut self, key: u8) {
-        let number = char::from(key).to_digit(10).unwrap_or(0);
-        let index = (number as usize).checked_sub(1);
-        if let Some(process) = index.and_then(|index| self.processes.get_mut(index)) {
-            process.restart();
+        match (key, &self.leader) {
+            (b'p', Some(leader)) if self.processes.len() > 1 => {
+                self.partition(vec![leader.clone()])
+            }
+            (b'h', _) => self.partition(Vec::new()),
+            (b'1'..=b'9', _) => {
+                if let Some(process) = self.processes.get_mut(usize::from(key - b'1')) {
+                    process.restart();
+                }
+            }
+            _ => {}
         }
+    }
+
+    /// Separates these nodes from the others.
+    fn partition(&mut self, side: Vec<String>) {
+        let names: Vec<_> = self
+            .processes
+            .iter()
+            .map(|node| node.name.clone())
+            .collect();
+        let indexes: Vec<_> = (0..names.len())
+            .filter(|&index| side.contains(&names[index]))
+            .collect();
+        self.proxy.partition(&indexes);
+        self.screen.print(&describe_partition(names, &side));
+        self.cut_off = side;
     }
 
     /// Polls the nodes once and updates the display.
     async fn poll(&mut self) {
+        let request = dir::partition_file(&self.data_dir);
+        if let Ok(side) = std::fs::read_to_string(&request) {
+            self.partition(side.split_whitespace().map(str::to_owned).collect());
+            // If this fails, the command that made the request times out.
+            let _ = std::fs::remove_file(request);
+        }
         let requested = self
             .processes
             .iter_mut()
@@ -308,7 +339,10 @@ impl Cluster {
             if process.should_start() {
                 let name = process.name.clone();
                 let message = match process.start(&self.members) {
-                    Ok(()) => format!("Restarting {name}."),
+                    Ok(pid) => {
+                        self.proxy.set_pid(index, pid);
+                        format!("Restarting {name}.")
+                    }
                     Err(error) => error.to_string(),
                 };
                 process.clear_restart_request();
@@ -325,16 +359,18 @@ impl Cluster {
 
     /// Returns the command that restarts a node.
     fn restart_command(&self, name: &str) -> String {
+        self.command(&format!("restart {name}"), name.trim_start_matches('n'))
+    }
+
+    /// Returns a command line that controls this cluster, with its key.
+    fn command(&self, arguments: &str, key: &str) -> String {
         let mut command = format!(
-            "{} dev restart {name} --data-dir {}",
+            "{} dev {arguments} --data-dir {}",
             program(),
             shell::path(&self.data_dir)
         );
         if self.keyboard.is_enabled() {
-            command.push_str(&format!(
-                " (or press {} here)",
-                name.trim_start_matches('n')
-            ));
+            command.push_str(&format!(" (or press {key} here)"));
         }
         command
     }
@@ -350,7 +386,9 @@ impl Cluster {
         if running == 0 {
             return "It was the last running node.".to_owned();
         }
-        let quorum_status = if running >= majority {
+        let quorum_status = if running >= majority && !self.cut_off.is_empty() {
+            format!("Writes need {majority} running nodes on one side of the partition.")
+        } else if running >= majority {
             format!("The other {running} still have a quorum.")
         } else {
             format!("Quorum is lost: {running} of {all} are running, and writes need {majority}.")
@@ -367,6 +405,7 @@ impl Cluster {
             ("NODE", Left),
             ("PID", Right),
             ("CLIENTS", Left),
+            ("PEERS", Left),
             ("ROLE", Left),
             ("TERM", Right),
             ("APPLIED", Right),
@@ -383,6 +422,12 @@ impl Cluster {
                     process.name.clone(),
                     pid.map_or("-".to_owned(), |pid| pid.to_string()),
                     process.client.clone(),
+                    if self.cut_off.contains(&process.name) {
+                        "cut off"
+                    } else {
+                        "linked"
+                    }
+                    .to_owned(),
                     process.role().to_owned(),
                     term,
                     applied,
@@ -469,6 +514,8 @@ impl Cluster {
     /// Shuts down all nodes gracefully. Kills them after a timeout or a second signal.
     async fn stop(&mut self, signal: &str, mut signals: Signals) -> ExitCode {
         self.screen.print(&format!("{signal}: stopping the nodes."));
+        // A leader hands over to another node before it stops.
+        self.proxy.partition(&[]);
         self.signal(Signal::TERM);
         let deadline = Instant::now() + STOP_TIMEOUT;
         let mut code = ExitCode::SUCCESS;
@@ -550,10 +597,11 @@ mod tests {
             ("dev restart n1", "n1", "holdfast-dev"),
             ("dev restart --data-dir x n2", "n2", "x"),
         ] {
-            let Some(DevCommand::Restart(args)) = parse(line).command else {
-                panic!("{line}")
-            };
-            assert_eq!((&*args.name, args.data_dir), (name, dir.into()));
+            let (args, node) = (parse(line), name.to_owned());
+            assert_eq!(
+                (args.command, args.data_dir),
+                (Some(Control::Restart { node }), dir.into())
+            );
         }
     }
 }

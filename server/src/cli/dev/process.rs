@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -35,7 +35,10 @@ pub(super) struct Process {
     pub(super) name: String,
     /// The client address, as `host:port`.
     pub(super) client: String,
-    peer: String,
+    /// The advertised peer address, on which the proxy listens.
+    pub(super) peer: String,
+    /// The address on which the node itself listens for peers.
+    pub(super) peer_listen: SocketAddr,
     api: String,
     /// Whether clients connect with TLS.
     has_tls: bool,
@@ -68,11 +71,12 @@ fn url(has_tls: bool, address: &str) -> String {
 impl Process {
     /// Creates the node with this index, without starting it.
     pub(super) fn new(dir: &DevDir, index: u16, name: &str) -> Self {
-        let [client, peer, api] = dir.topology().ports(index);
+        let [client, peer, api, peer_listen] = dir.topology().ports(index);
         let client = format!("127.0.0.1:{client}");
         Self {
             name: name.to_owned(),
             peer: format!("127.0.0.1:{peer}"),
+            peer_listen: ([127, 0, 0, 1], peer_listen).into(),
             api: format!("127.0.0.1:{api}"),
             has_tls: dir.topology().tls,
             peer_certificates: if dir.topology().peer_ca {
@@ -97,7 +101,12 @@ impl Process {
 
     /// Fails if one of the node's ports is in use.
     pub(super) fn check_ports(&self) -> Result<(), BoxError> {
-        for address in [&self.client, &self.peer, &self.api] {
+        for address in [
+            &self.client,
+            &self.peer,
+            &self.api,
+            &self.peer_listen.to_string(),
+        ] {
             TcpListener::bind(address).map_err(|error| {
                 format!(
                     "cannot use {address} for {}: {error}; another etcd or holdfast may be using it: stop it, or choose \
@@ -127,8 +136,8 @@ impl Process {
         format!("{}={}", self.name, self.peer_url())
     }
 
-    /// Starts the node. `initial_cluster` is the value of `--initial-cluster`.
-    pub(super) fn start(&mut self, initial_cluster: &str) -> Result<(), BoxError> {
+    /// Starts the node. `initial_cluster` is the value of `--initial-cluster`. Returns the process ID.
+    pub(super) fn start(&mut self, initial_cluster: &str) -> Result<u32, BoxError> {
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.map_err(|error| format!("cannot write {}: {error}", self.log.display()))?;
         let mut command = Command::new(std::env::current_exe()?);
@@ -166,7 +175,13 @@ impl Process {
             .arg(&self.data_dir)
             .args(["--listen-client-urls", &client])
             .args(["--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer])
+            .args([
+                "--listen-peer-urls",
+                &url(
+                    self.peer_certificates.is_some(),
+                    &self.peer_listen.to_string(),
+                ),
+            ])
             .args(["--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", initial_cluster])
             .args(["--initial-cluster-token", "holdfast-dev"])
@@ -180,9 +195,8 @@ impl Process {
         let child = command
             .spawn()
             .map_err(|error| format!("cannot start {}: {error}", self.name))?;
-        self.child = Some(child);
         self.has_responded = false;
-        Ok(())
+        Ok(self.child.insert(child).id())
     }
 
     /// Terminates the node, if it is running, and schedules a restart. A second call kills it.

@@ -1,16 +1,20 @@
 //! A TCP proxy that partitions the members of a cluster. It needs no privileges and works with TLS, because it finds
-//! the source of a connection in `/proc`.
+//! the source of a connection in `/proc`. The testkit includes this file, so it imports nothing from this crate.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
+
+/// How long to wait after `accept` has failed, as for lack of file descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Finds the member that opened a connection. A scan of `/proc` is slow, so one serves all connections that exist.
 #[derive(Default)]
@@ -47,7 +51,7 @@ impl Sources {
             let member = *owners.get(&format!("socket:[{inode}]"))?;
             Some(([port(local)?, port(remote)?], member))
         };
-        let table = fs::read_to_string("/proc/net/tcp").unwrap();
+        let table = fs::read_to_string("/proc/net/tcp").unwrap_or_default();
         self.sockets = table.lines().filter_map(parse).collect();
     }
 }
@@ -62,8 +66,8 @@ pub(crate) struct PartitionProxy {
 }
 
 impl PartitionProxy {
-    pub(crate) fn new() -> Self {
-        let runtime = Builder::new_current_thread().enable_io().build().unwrap();
+    pub(crate) fn new() -> io::Result<Self> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         let proxy = Self {
             runtime: runtime.handle().clone(),
@@ -72,30 +76,47 @@ impl PartitionProxy {
             _stop: stop,
         };
         std::thread::spawn(move || runtime.block_on(stopped));
-        proxy
+        Ok(proxy)
     }
 
     /// Listens on `address`, and forwards the connections of other members to `member` at `target`.
-    pub(crate) fn forward(&self, address: &str, member: usize, target: SocketAddr) {
-        let listener = std::net::TcpListener::bind(address).unwrap();
-        listener.set_nonblocking(true).unwrap();
+    pub(crate) fn forward(
+        &self,
+        address: &str,
+        member: usize,
+        target: SocketAddr,
+    ) -> io::Result<()> {
+        let _context = self.runtime.enter();
+        let listener = std::net::TcpListener::bind(address)?;
+        listener.set_nonblocking(true)?;
+        let listener = TcpListener::from_std(listener)?;
         let (side, sources) = (self.side.subscribe(), self.sources.clone());
         self.runtime.spawn(async move {
-            let listener = TcpListener::from_std(listener).unwrap();
-            while let Ok((client, _)) = listener.accept().await {
-                // An error closes the connection, and its member opens another.
-                tokio::spawn(relay(client, member, target, side.clone(), sources.clone()));
+            loop {
+                match listener.accept().await {
+                    // An error closes the connection, and its member opens another.
+                    Ok((client, _)) => drop(tokio::spawn(relay(
+                        client,
+                        member,
+                        target,
+                        side.clone(),
+                        sources.clone(),
+                    ))),
+                    Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+                }
             }
         });
+        Ok(())
     }
 
     pub(crate) fn set_pid(&self, member: usize, pid: u32) {
-        self.sources.lock().unwrap().pids.insert(member, pid);
+        self.sources.lock().pids.insert(member, pid);
     }
 
+    /// Holds back all traffic between these members and the others. Replaces any earlier partition.
     pub(crate) fn partition(&self, side: &[usize]) {
         // Scan first, so that the connections within each side do not wait for it.
-        self.sources.lock().unwrap().scan();
+        self.sources.lock().scan();
         self.side.send_replace(side.to_vec());
     }
 }
@@ -115,7 +136,7 @@ async fn relay(
     let mut copy = pin!(tokio::io::copy_bidirectional(&mut client, &mut server));
     loop {
         let (side, sources) = (sides.borrow_and_update().clone(), sources.clone());
-        let find = move || sources.lock().unwrap().find(ports, accepted_at);
+        let find = move || sources.lock().find(ports, accepted_at);
         let is_connected = side.is_empty() || {
             let from = tokio::task::spawn_blocking(find).await?;
             side.contains(&from.ok_or(io::ErrorKind::NotFound)?) == side.contains(&to)
