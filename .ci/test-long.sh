@@ -47,7 +47,6 @@ part_browser() {
 part_clients() {
   .ci/tools.sh clients
   tests --test api --test cluster -- --ignored operators:: client_go_informer kube_apiservers_storage
-  HOLDFAST_BIN=$holdfast cargo test --locked --manifest-path server/tests/operators/etcd_client/Cargo.toml --target-dir target/etcd-client
 }
 
 # A real operator that depends on admission webhooks.

@@ -204,7 +204,7 @@ install_kueue() {
   cached kueue "$(version jepsen/kueue sigs.k8s.io/kueue)" build
 }
 
-# Test programs for client-go and kube-apiserver's storage package, the Python client, and protoc for etcd-client.
+# Test programs for client-go and kube-apiserver's storage package, and the Python client.
 install_clients() {
   local tests=server/tests
   build() {
@@ -213,7 +213,6 @@ install_clients() {
     pip --target "$out/python-clients" -r $tests/operators/requirements.txt
   }
   cached clients "$(digest $tests/operators/{client_go,requirements.txt} $tests/kube_apiserver)" build
-  protoc -o /dev/null google/protobuf/struct.proto 2>/dev/null || packages protobuf-compiler libprotobuf-dev
 }
 
 # What installs, runs and monitors the packages. Prometheus is only unpacked, because its package would start a service.

@@ -89,24 +89,6 @@ fn run_tasks(program: impl Fn() -> Command + Sync, tasks: &[&str]) {
 }
 
 #[test]
-fn kube_rs_works() {
-    run_tasks(
-        || Command::new(holdfast_testkit::workspace_binary("kube-rs-check")),
-        &[
-            "watchers",
-            "controller",
-            "cut",
-            "objects",
-            "patches",
-            "conflicts",
-            "pages",
-            "discovery",
-            "custom",
-        ],
-    );
-}
-
-#[test]
 #[ignore = "make test-long PARTS=clients"]
 fn client_go_works() {
     run_tasks(

@@ -120,6 +120,28 @@ async fn a_standby_takes_over_once_the_leader_has_stepped_down() {
     assert_eq!(within_timeout(second).await.unwrap(), None);
 }
 
+#[tokio::test]
+async fn a_watch_that_is_cut_resumes_without_a_gap_or_another_list() {
+    for config in [
+        watcher::Config::default(),
+        watcher::Config::default().streaming_lists(),
+    ] {
+        let faults = Faults::none().rate(Fault::WatchCut, 0.3).seed(1);
+        let server = Server::builder().faults(faults.user_agent(NAME)).start();
+        let test = client(&server, "test");
+        install_crd(&test).await.unwrap();
+        let mut events = watcher(Api::<Website>::all(client(&server, NAME)), config).boxed();
+        let mut next = async || within_timeout(events.next()).await.unwrap().unwrap();
+        while !matches!(next().await, watcher::Event::InitDone) {}
+        for name in (0..WEBSITES).map(|number| format!("site-{number}")) {
+            apply_website(&test, &name, "hello").await;
+            assert!(
+                matches!(next().await, watcher::Event::Apply(website) if website.name_any() == name)
+            );
+        }
+    }
+}
+
 /// Creates Websites, lets an operator reconcile them, and counts the ConfigMaps.
 async fn count_config_maps<F>(faults: Faults, operator: impl FnOnce(Client) -> F) -> usize
 where
