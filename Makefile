@@ -6,7 +6,7 @@
 #   make fuzz           coverage-guided fuzzing of all targets, or of one: make fuzz TARGET=kubernetes MINUTES=10
 #   make jepsen         fault injection on real clusters, as root: make jepsen MINUTES=3 NODES=3
 #   make compare-api    compare with the real kube-apiserver; RECORD=1 saves its responses for make test
-#   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in jepsen/kubernetes/go.mod
+#   make kubernetes-data  regenerate the schemas and roles from the Kubernetes release in server/tests/upstream/go.mod
 #   make cluster        a Kubernetes cluster on three members: real nodes as root, otherwise fake ones (KUBELET=real|kwok)
 #   make conformance    the conformance suite of Kubernetes on such a cluster; with faults: FAULTS=1
 #   make dist           an optimised binary, a .deb and an OCI image; with profile-guided optimisation: PGO=1
@@ -41,12 +41,12 @@ else
 	@target/quick/holdfast --data-dir $(DATA) --listen-api-urls https://127.0.0.1:6443
 endif
 
-CLUSTER = $(SUDO:sudo=sudo -E) jepsen/cluster
+CLUSTER = $(SUDO:sudo=sudo -E) server/tests/e2e/cluster
 KUBELET = $(if $(SUDO),kwok,real)
 cluster: quick
 ifeq ($(KUBELET),kwok)
 	@$(INSTALL) kubernetes kubectl kwok
-	@jepsen/cluster/fake-nodes.sh
+	@server/tests/e2e/cluster/fake-nodes.sh
 else
 	@$(INSTALL) kubernetes kubectl nodes
 	@$(CLUSTER)/cluster.sh run
@@ -96,13 +96,13 @@ jepsen: test-build
 
 compare-api: test-build
 	@$(INSTALL) kubernetes
-	@jepsen/kubernetes/compare.sh
+	@server/tests/upstream/compare.sh
 
 kubernetes-data: MODULES = $(addprefix k8s.io/,kubernetes api apimachinery apiextensions-apiserver kube-aggregator)
 kubernetes-data:
 	@$(INSTALL) build go
-	go -C jepsen/kubernetes mod download $(MODULES)
-	cargo run --locked -p holdfast-machinery --bin import -- $$(go -C jepsen/kubernetes list -m -f '{{.Dir}}' $(MODULES))
+	go -C server/tests/upstream mod download $(MODULES)
+	cargo run --locked -p holdfast-machinery --bin import -- $$(go -C server/tests/upstream list -m -f '{{.Dir}}' $(MODULES))
 
 dist:
 	@$(INSTALL) build

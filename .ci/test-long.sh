@@ -60,7 +60,7 @@ part_envtest() {
   .ci/tools.sh envtest
   assets=$("$holdfast" envtest --dir target/envtest)
   KUBEBUILDER_ASSETS=$assets "$HOLDFAST_CACHE/tools/bin/envtest-suites/startup" 20
-  jepsen/envtest/run.sh "$assets" "${RUN:-}"
+  server/tests/e2e/envtest/run.sh "$assets" "${RUN:-}"
 }
 
 # Builds each published crate from its package alone.
@@ -78,13 +78,13 @@ part_control-plane() {
 # Real nodes that kubeadm has joined to three members.
 part_cluster() {
   .ci/tools.sh kubernetes kubectl nodes
-  $sudo env BINARY="$holdfast" HOLDFAST_CACHE="$HOLDFAST_CACHE" jepsen/cluster/smoke.sh
+  $sudo env BINARY="$holdfast" HOLDFAST_CACHE="$HOLDFAST_CACHE" server/tests/e2e/cluster/smoke.sh
 }
 
 # etcd's own end-to-end tests. RUN selects a subset.
 part_etcd-e2e() {
   .ci/tools.sh go
-  jepsen/etcd-e2e.sh "$holdfast" "${RUN:-}"
+  server/tests/e2e/etcd.sh "$holdfast" "${RUN:-}"
 }
 
 # A rolling upgrade from the last tagged version, or from the binary in HOLDFAST_RELEASED_BIN.
@@ -118,7 +118,7 @@ part_dist() {
 part_deploy() {
   .ci/tools.sh deploy kubectl
   make --no-print-directory dist
-  $sudo env PATH="$PATH" HOLDFAST_CACHE="$HOLDFAST_CACHE" jepsen/deploy/test.sh target/packages
+  $sudo env PATH="$PATH" HOLDFAST_CACHE="$HOLDFAST_CACHE" server/tests/e2e/packages/test.sh target/packages
 }
 
 [ $# != 0 ] || set -- "${parts[@]}"

@@ -117,23 +117,23 @@ install_go() {
 
 install_etcd() {
   build() {
-    go_build jepsen/etcd -o "$out/etcd" go.etcd.io/etcd/server/v3
-    go_build jepsen/etcd -o "$out/" go.etcd.io/etcd/{etcdctl,etcdutl}/v3
+    go_build .ci/tools/etcd -o "$out/etcd" go.etcd.io/etcd/server/v3
+    go_build .ci/tools/etcd -o "$out/" go.etcd.io/etcd/{etcdctl,etcdutl}/v3
   }
-  cached etcd "$(version jepsen/etcd go.etcd.io/etcd/server/v3)" build
+  cached etcd "$(version .ci/tools/etcd go.etcd.io/etcd/server/v3)" build
 }
 
 # kubernetes NAME COMMAND.. is like `cached`, for a command that builds Kubernetes binaries.
 kubernetes() {
   local version minor name=$1 package=k8s.io/component-base/version
   shift
-  version=$(version jepsen/kubernetes k8s.io/kubernetes)
+  version=$(version server/tests/upstream k8s.io/kubernetes)
   minor=$(cut -d. -f2 <<<"$version")
   local ldflags="-X $package.gitVersion=v$version -X $package.gitMajor=1 -X $package.gitMinor=$minor"
   cached "$name" "$version" "$@"
 }
 
-commands() { go_build jepsen/kubernetes -o "$out/" "${@/#/k8s.io/kubernetes/cmd/}"; }
+commands() { go_build server/tests/upstream -o "$out/" "${@/#/k8s.io/kubernetes/cmd/}"; }
 
 install_kubectl() { kubernetes kubectl commands kubectl; }
 
@@ -154,31 +154,31 @@ install_nodes() {
   cached coredns 1 coredns
   build() {
     commands kubeadm kubelet kube-proxy
-    go_build jepsen/kubernetes -o "$out/" k8s.io/kubernetes/test/images/{agnhost,nonewprivs} k8s.io/sample-apiserver
+    go_build server/tests/upstream -o "$out/" k8s.io/kubernetes/test/images/{agnhost,nonewprivs} k8s.io/sample-apiserver
   }
   kubernetes nodes build
   # The kubelets have self-signed certificates, as kubeadm leaves them.
   metrics_server() {
-    go_build jepsen/metrics-server -o "$out/" tool
-    kubectl kustomize "$(go -C jepsen/metrics-server list -m -f '{{.Dir}}' sigs.k8s.io/metrics-server)/manifests/base" |
+    go_build .ci/tools/metrics-server -o "$out/" tool
+    kubectl kustomize "$(go -C .ci/tools/metrics-server list -m -f '{{.Dir}}' sigs.k8s.io/metrics-server)/manifests/base" |
       sed -E 's#image: .*#image: registry.k8s.io/metrics-server/metrics-server:local#; s#^( *- )--cert-dir.*#&\n\1--kubelet-insecure-tls#' >"$out/metrics-server.yaml"
   }
   install_kubectl
-  cached metrics-server "$(version jepsen/metrics-server sigs.k8s.io/metrics-server)" metrics_server
+  cached metrics-server "$(version .ci/tools/metrics-server sigs.k8s.io/metrics-server)" metrics_server
   images() {
     local debs=$out/.debs
     mkdir "$debs" && (cd "$debs" && apt-get download -qq busybox-static nginx && for deb in *.deb; do dpkg -x "$deb" .; done)
-    python3 jepsen/cluster/images.py "$(go -C jepsen/kubernetes list -m -f '{{.Dir}}' k8s.io/kubernetes)" "$debs" "$out/images.tar"
+    python3 server/tests/e2e/cluster/images.py "$(go -C server/tests/upstream list -m -f '{{.Dir}}' k8s.io/kubernetes)" "$debs" "$out/images.tar"
     rm -r "$debs"
   }
-  cached images "$(digest jepsen/cluster/images.py jepsen/{kubernetes,metrics-server}/go.mod)" images
+  cached images "$(digest server/tests/e2e/cluster/images.py {server/tests/upstream,.ci/tools/metrics-server}/go.mod)" images
 }
 
 # The tests are compiled without optimization, which is much faster.
 install_conformance() {
   build() {
-    go_build jepsen/kubernetes -o "$out/" github.com/onsi/ginkgo/v2/ginkgo
-    verb=test go_build jepsen/kubernetes -c -vet=off -gcflags='k8s.io/kubernetes/test/...=-N -l -dwarf=false' -o "$out/e2e.test" k8s.io/kubernetes/test/e2e
+    go_build server/tests/upstream -o "$out/" github.com/onsi/ginkgo/v2/ginkgo
+    verb=test go_build server/tests/upstream -c -vet=off -gcflags='k8s.io/kubernetes/test/...=-N -l -dwarf=false' -o "$out/e2e.test" k8s.io/kubernetes/test/e2e
   }
   kubernetes conformance build
 }
@@ -186,33 +186,33 @@ install_conformance() {
 # kwok simulates nodes. Stages from its module define the lifecycle of its nodes and pods.
 install_kwok() {
   build() {
-    go_build jepsen/kwok -o "$out/" tool
-    (cd "$(go -C jepsen/kwok list -m -f '{{.Dir}}' sigs.k8s.io/kwok)/kustomize/stage" &&
+    go_build .ci/tools/kwok -o "$out/" tool
+    (cd "$(go -C .ci/tools/kwok list -m -f '{{.Dir}}' sigs.k8s.io/kwok)/kustomize/stage" &&
       sed -s '1i ---' node/fast/node-*.yaml node/heartbeat-with-lease/node-*.yaml pod/fast/pod-*.yaml) >"$out/kwok-stages.yaml"
   }
-  cached kwok "$(version jepsen/kwok sigs.k8s.io/kwok)" build
+  cached kwok "$(version .ci/tools/kwok sigs.k8s.io/kwok)" build
 }
 
 # Kueue, with the CRDs and webhook configurations from its module.
 install_kueue() {
   packages unshare:util-linux
   build() {
-    go_build jepsen/kueue -o "$out/" tool
-    (cd "$(go -C jepsen/kueue list -m -f '{{.Dir}}' sigs.k8s.io/kueue)/config/components" &&
+    go_build .ci/tools/kueue -o "$out/" tool
+    (cd "$(go -C .ci/tools/kueue list -m -f '{{.Dir}}' sigs.k8s.io/kueue)/config/components" &&
       cat crd/bases/*.yaml webhook/manifests.yaml) >"$out/kueue.yaml"
   }
-  cached kueue "$(version jepsen/kueue sigs.k8s.io/kueue)" build
+  cached kueue "$(version .ci/tools/kueue sigs.k8s.io/kueue)" build
 }
 
 # Test programs for client-go and kube-apiserver's storage package, and the Python client.
 install_clients() {
   local tests=server/tests
   build() {
-    go_build $tests/operators/client_go -o "$out/client-go-check" .
-    verb=test go_build $tests/kube_apiserver -c -vet=off -o "$out/kube-apiserver-check" .
-    pip --target "$out/python-clients" -r $tests/operators/requirements.txt
+    go_build $tests/clients/client_go -o "$out/client-go-check" .
+    verb=test go_build $tests/clients/kube_apiserver -c -vet=off -o "$out/kube-apiserver-check" .
+    pip --target "$out/python-clients" -r $tests/clients/requirements.txt
   }
-  cached clients "$(digest $tests/operators/{client_go,requirements.txt} $tests/kube_apiserver)" build
+  cached clients "$(digest $tests/clients/{client_go,requirements.txt} $tests/clients/kube_apiserver)" build
 }
 
 # What installs, runs and monitors the packages. Prometheus is only unpacked, because its package would start a service.
@@ -225,8 +225,8 @@ install_deploy() {
 # Test suites that use envtest: those of controller-runtime, of JobSet and of a new kubebuilder project.
 install_envtest() {
   packages make
-  build() { install_go && jepsen/envtest/build.sh "$out/envtest-suites"; }
-  cached envtest "$(digest jepsen/envtest/{build.sh,startup.go})" build
+  build() { install_go && server/tests/e2e/envtest/build.sh "$out/envtest-suites"; }
+  cached envtest "$(digest server/tests/e2e/envtest/{build.sh,startup.go})" build
 }
 
 # The traffic generators and checkers of etcd's robustness suite.

@@ -1,4 +1,4 @@
-//! Runs the small operators in `operators/`, which use public client libraries, against the server binary over HTTPS.
+//! Runs the small operators in `clients/`, which use public client libraries, against the server binary over HTTPS.
 //! Each run performs one task in its own namespace and reports any deviation from kube-apiserver.
 
 use std::fs::File;
@@ -21,7 +21,7 @@ static SERIAL: Mutex<()> = Mutex::new(());
 
 /// Returns the command for a Python program, with its dependencies on the path.
 fn python(program: &str) -> Command {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("operators");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients");
     let mut command = Command::new("python3");
     command
         .arg(dir.join(program))

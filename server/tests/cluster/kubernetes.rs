@@ -1,6 +1,6 @@
 //! Runs kube-apiserver's workload over mutual TLS: its storage package alone, and a whole control plane.
 //!
-//! The Go test program is in `tests/kube_apiserver`.
+//! The Go test program is in `tests/clients/kube_apiserver`.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -175,8 +175,7 @@ impl FakeNodes {
         let base_port = holdfast_testkit::free_base_port();
         let tools = holdfast_testkit::tools().join("bin");
         let path = std::env::var("PATH").unwrap();
-        let script =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../jepsen/cluster/fake-nodes.sh");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/cluster/fake-nodes.sh");
         let mut process = Process::start(
             Command::new(script)
                 .env("PATH", format!("{}:{path}", tools.display()))

@@ -1,5 +1,5 @@
 //! Compares types, errors, cost estimates, results and actual costs with Kubernetes' CEL, and tests hostile
-//! expressions. `make compare-api` regenerates upstream's results with the program in `jepsen/kubernetes/cel`.
+//! expressions. `make compare-api` regenerates upstream's results with the program in `server/tests/upstream/cel`.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 

@@ -134,7 +134,7 @@ fn pod_security_steps() -> Vec<Step> {
     let module = Command::new("go")
         .args([
             "-C",
-            "../../jepsen/kubernetes",
+            "upstream",
             "list",
             "-m",
             "-f",

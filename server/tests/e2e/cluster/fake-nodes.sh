@@ -5,10 +5,10 @@
 set -euo pipefail
 
 server=${SERVER:-holdfast}
-dir=$(realpath -m "${CLUSTER_DIR:-$(dirname "$0")/../../target/cluster-kwok-$server}")
+dir=$(realpath -m "${CLUSTER_DIR:-$(dirname "$0")/../../../../target/cluster-kwok-$server}")
 base_port=${BASE_PORT:-2379}
 api_port=${API_PORT:-6443}
-holdfast=$(realpath "${BINARY:-$(dirname "$0")/../../target/quick/holdfast}")
+holdfast=$(realpath "${BINARY:-$(dirname "$0")/../../../../target/quick/holdfast}")
 # `holdfast dev --tls` creates these certificates, for itself and for a Kubernetes API.
 pki=$dir/pki
 endpoints=https://127.0.0.1:$base_port,https://127.0.0.1:$((base_port + 10)),https://127.0.0.1:$((base_port + 20))

@@ -2,10 +2,10 @@
 # Runs etcd's end-to-end tests (go.etcd.io/etcd/tests/v3/common) with Holdfast as `etcd`, with the real etcdctl and
 # etcdutl from PATH. Their version is the one in jepsen/robustness/go.mod.
 #
-# usage: jepsen/etcd-e2e.sh BINARY [PATTERN]
+# usage: server/tests/e2e/etcd.sh BINARY [PATTERN]
 set -euo pipefail
 binary=$(realpath "$1")
-cd "$(dirname "$0")/robustness"
+cd "$(dirname "$0")/../../../jepsen/robustness"
 
 # TestAuthority reads the debug log of Go's HTTP/2 server.
 # TestVerifyHashKVAfterCompactAndDefrag expects etcd's hash after a compaction: see docs/compatibility.md.

@@ -1,8 +1,9 @@
 //! Checks the claims that the documentation makes about tests and dependencies.
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use crate::root;
 
 /// Documents whose tables name the tests that back each claim.
 const DOCUMENTS: [&str; 2] = ["guarantees.md", "audit.md"];
@@ -16,10 +17,6 @@ const PATCHED_VERSIONS: [(&str, [u32; 3]); 5] = [
     ("tokio", [1, 54, 1]),
     ("tonic", [0, 12, 3]),
 ];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
 
 /// Collects the tests under `dir`. `prefix` is its module path, which omits `src`, `tests`, `mod`, `main` and `lib`.
 fn collect_tests(dir: &Path, prefix: &str, tests: &mut Vec<String>) {

@@ -4,13 +4,13 @@
 #
 # usage: make compare-api [RECORD=1] [SEED=1]
 set -euo pipefail
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 cel=$PWD/server/machinery/tests/cel
 export ANSWERS=$PWD/target/cel.json.gz
 [ -z "${RECORD:-}" ] || ANSWERS=$cel/recorded.json.gz
 
 .ci/tools.sh go
-CGO_ENABLED=0 go -C jepsen/kubernetes run -trimpath ./cel "$cel/input.yaml" "${SEED:-1}" 12000 >target/cel.json
+CGO_ENABLED=0 go -C server/tests/upstream run -trimpath ./cel "$cel/input.yaml" "${SEED:-1}" 12000 >target/cel.json
 gzip <target/cel.json >"$ANSWERS"
 cargo test --workspace --locked --test cel
 CASES=ownership: cargo test --workspace --locked --test api -- --ignored --nocapture --test-threads=1 kube_apiserver

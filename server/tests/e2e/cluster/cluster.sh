@@ -19,7 +19,7 @@ up() {
   [ ! -e "$dir" ] || [ -e "$dir/cgroups" ] || rmdir "$dir" || fail "$dir is not the directory of a cluster."
   down && rm -rf "$dir" && mkdir -p "$dir"
   local binary
-  binary=$(realpath -e "${BINARY:-$here/../../target/quick/holdfast}")
+  binary=$(realpath -e "${BINARY:-$here/../../../../target/quick/holdfast}")
   (
     enter_new_cgroup "holdfast-cluster-$$" >"$dir/cgroups"
     exec setsid env -i PATH="$tools:/usr/sbin:/usr/bin:/sbin:/bin" HOME="$dir" HOLDFAST_CACHE="${tools%/tools/bin}" CLUSTER_DIR="$dir" \

@@ -2,7 +2,7 @@
 # Runs the test suites that `.ci/tools.sh envtest` has compiled, or those whose path matches PATTERN. With the directory
 # of the real etcd, kube-apiserver and kubectl as ASSETS, it shows how they fare there.
 #
-# usage: jepsen/envtest/run.sh ASSETS [PATTERN]
+# usage: server/tests/e2e/envtest/run.sh ASSETS [PATTERN]
 set -euo pipefail
 export KUBEBUILDER_ASSETS=$(realpath "$1")
 suites=${HOLDFAST_CACHE:-$HOME/.cache/holdfast}/tools/bin/envtest-suites

@@ -2,7 +2,7 @@
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # The state and the logs of the cluster.
-dir=$(realpath -m "${CLUSTER_DIR:-$here/../../target/cluster}")
+dir=$(realpath -m "${CLUSTER_DIR:-$here/../../../../target/cluster}")
 tools=${HOLDFAST_CACHE:-$HOME/.cache/holdfast}/tools/bin
 
 # These addresses exist only inside the cluster's network namespace. Node N is 172.30.0.1N, its pods are in

@@ -2,7 +2,7 @@
 # Installs and runs what `make dist` has packaged, and monitors it with Prometheus. It needs root, and changes nothing
 # outside its own mount, network and PID namespaces.
 #
-# usage: jepsen/deploy/test.sh DIRECTORY
+# usage: server/tests/e2e/packages/test.sh DIRECTORY
 set -euo pipefail
 if [ $$ != 1 ]; then exec unshare --mount --net --pid --fork --kill-child --mount-proc "$0" "$(realpath "$1")"; fi
 packages=$1

@@ -2,7 +2,7 @@
 # Compiles third-party test suites that use envtest, unmodified. Each binary is named `suite.test`, and lies in the
 # directory of its package, where `go test` would run it.
 #
-# usage: jepsen/envtest/build.sh DIRECTORY
+# usage: server/tests/e2e/envtest/build.sh DIRECTORY
 set -euo pipefail
 here=$(realpath "$(dirname "$0")")
 mkdir -p "$1" && cd "$1"

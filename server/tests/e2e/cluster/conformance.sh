@@ -6,7 +6,7 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 cluster=$here/cluster.sh
-results=$(realpath -m "$here/../../target/conformance/${SERVER:-holdfast}${FAULTS:+-faults}")
+results=$(realpath -m "$here/../../../../target/conformance/${SERVER:-holdfast}${FAULTS:+-faults}")
 run=$(date +%Y%m%d-%H%M%S)
 mkdir -p "$results"
 
