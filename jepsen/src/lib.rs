@@ -1,18 +1,40 @@
-//! Deterministic simulation tests and Jepsen-style fault tests of Holdfast's guarantees.
+//! Jepsen-style tests of real processes: Holdfast, or any server that accepts etcd's flags.
 //!
-//! - [`sim`]: a deterministic single-threaded runtime, with a virtual clock and a seeded scheduler.
-//! - [`checker`]: the linearizability checker of the simulations.
-//! - [`single_node`]: simulates one node that crashes at arbitrary steps.
-//! - [`multi_node`]: simulates a cluster, including network faults.
-//! - [`cluster`]: tests one or more real processes under faults, and implements the `jepsen` command.
+//! A run starts a cluster, runs a workload while a nemesis injects faults, and checks the recorded history against the
+//! final state of the members. See `docs/jepsen.md` for usage.
 //!
-//! An *incarnation* is one run of a member's process, from its start to its exit or crash.
-//!
-//! Each run is identified by its seed. A failure prints the seed, and `SEED=<n>` replays it.
+//! - [`run`], `config`, `final_state`: one run, from its configuration to its verdict;
+//! - `members`, `node`, `network`, `mount`: the processes and their environment;
+//! - `workload`, `leases`, `traffic`, `watch`, `connection`: generators and clients;
+//! - `nemesis`: fault injection;
+//! - `history`, `model`: the recorded history and the sequential specification;
+//! - `checker`: our checkers; `robustness`: those of etcd's robustness suite;
+//! - `report`, `suite`, `cli`: HTML reports, suites of runs, and the command line.
 
-pub mod checker;
-pub mod cluster;
-pub mod multi_node;
-pub mod sim;
-mod sim_node;
-pub mod single_node;
+mod checker;
+pub mod cli;
+mod config;
+mod connection;
+mod convergence;
+mod final_state;
+mod history;
+mod leases;
+mod members;
+mod model;
+mod mount;
+mod nemesis;
+mod network;
+mod node;
+mod report;
+mod robustness;
+mod run;
+mod shell;
+mod suite;
+mod traffic;
+mod watch;
+mod workload;
+mod world;
+
+pub use checker::{Gap, Stats, Verdict, Violation};
+pub use config::RunConfig;
+pub use run::{recheck, run};

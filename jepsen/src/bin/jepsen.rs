@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    holdfast_jepsen::cluster::cli::main(std::env::args().skip(1).collect())
+    holdfast_jepsen::cli::main(std::env::args().skip(1).collect())
 }

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use anyhow::ensure;
-use holdfast_jepsen::cluster::{RunConfig, Verdict, recheck, run};
+use holdfast_jepsen::{RunConfig, Verdict, recheck, run};
 
 fn run_etcd(dir: &Path, seconds: u64, faults: &[&str]) -> anyhow::Result<Verdict> {
     let mut config = RunConfig::new(&holdfast_testkit::tool("etcd"), holdfast_testkit::seed())?;

@@ -9,7 +9,7 @@ mod power_loss;
 mod read_only;
 
 use anyhow::ensure;
-use holdfast_jepsen::cluster::{RunConfig, Stats, run};
+use holdfast_jepsen::{RunConfig, Stats, run};
 
 /// Configures a single member with enough load that a write is always in flight when a fault is injected.
 fn single_member(faults: &[&str], seed: u64) -> anyhow::Result<RunConfig> {

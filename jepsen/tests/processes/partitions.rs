@@ -1,6 +1,6 @@
 //! A partially partitioned leader is replaced, so that writes through the other members continue.
 
-use holdfast_jepsen::cluster::RunConfig;
+use holdfast_jepsen::RunConfig;
 
 use crate::{is_skipped, run_expecting_pass};
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::ensure;
-use holdfast_jepsen::cluster::run;
+use holdfast_jepsen::run;
 use holdfast_testkit::{from_env, seed, seeds};
 
 use super::{is_skipped, run_expecting_pass, single_member};

@@ -1,0 +1,920 @@
+//! The simulated network. It delays, drops and duplicates messages, and supports one-way and two-way partitions.
+//!
+//! It replaces gRPC over TCP, and has the same guarantees and failure modes:
+//!
+//! - A stream delivers its messages in order and once, or breaks for both sides. There is no order between different
+//!   streams and calls.
+//! - A cut delays messages. If it heals soon, they arrive late, as after retransmissions. A connection breaks if it is
+//!   cut, or its peer is silent, for longer than the keepalive timeout.
+//! - A call may lose its request or its response, and the caller cannot tell which. Vote and read index requests may be
+//!   duplicated, which must be harmless.
+//! - A machine whose process died resets connections immediately. A machine without power does not respond.
+//!
+//! A call runs in the group of the called member, so it is killed and paused with that member.
+
+mod acknowledged;
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::future::{AbortHandle, Abortable, Either, select};
+use futures_util::{StreamExt, stream};
+use holdfast_net::BoxFuture;
+use holdfast_proto::peer::{
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
+    HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
+    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use holdfast_store::internal::transport::handshake::Handshaker;
+use holdfast_store::internal::transport::{
+    Inbound, Peer, PeerError, RequestStream, ResponseStream, Transport,
+};
+use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
+use parking_lot::Mutex;
+use rand::RngExt;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use super::async_runtime::joined;
+use super::executor::Shared;
+use super::{
+    SimInstant, SimRng, SimWatch, SimWatchReceiver, SimWatchSender, Simulation, TaskGroup,
+};
+pub(crate) use acknowledged::AcknowledgedState;
+use acknowledged::AcknowledgedStates;
+use acknowledged::RecordingPeer;
+
+/// The quality of a directed link.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LinkQuality {
+    /// The range of message delays, in microseconds.
+    pub(crate) delay: Range<u64>,
+    /// The probability that a message is lost.
+    pub(crate) loss: f64,
+    /// The probability that an idempotent request is duplicated.
+    pub(crate) duplication: f64,
+}
+
+impl Default for LinkQuality {
+    fn default() -> Self {
+        LinkQuality {
+            delay: 100..1_000,
+            loss: 0.0,
+            duplication: 0.01,
+        }
+    }
+}
+
+/// A member as the network sees it.
+struct Host {
+    group: TaskGroup,
+    inbound: Arc<Inbound>,
+    state: HostState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum HostState {
+    Up,
+    /// The process is paused and does not respond.
+    Paused(SimInstant),
+    /// The process is dead, and the machine resets connections.
+    Killed,
+    /// The machine is off and does not respond.
+    PoweredOff(SimInstant),
+}
+
+#[derive(Default)]
+struct Direction {
+    quality: LinkQuality,
+    /// The number of active cuts, since partitions may overlap.
+    cuts: u32,
+    since: Option<SimInstant>,
+    /// The second in which the last append stream was opened, and the number opened in that second.
+    streams: (u64, u32),
+}
+
+struct State {
+    rng: SimRng,
+    directions: BTreeMap<(u64, u64), Direction>,
+    hosts: BTreeMap<u64, Host>,
+}
+
+/// The current state of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LinkState {
+    Open,
+    Silent { since: SimInstant },
+    Closed,
+}
+
+/// The simulated network. Clones share their state.
+#[derive(Clone)]
+pub(crate) struct Network {
+    state: Arc<Mutex<State>>,
+    changes: SimWatchSender<u64>,
+    keep_alive: Duration,
+    acknowledged_states: AcknowledgedStates,
+    snapshots: Arc<AtomicU64>,
+}
+
+impl std::fmt::Debug for Network {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Network").finish_non_exhaustive()
+    }
+}
+
+/// How long a call waits for a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// A leader that opens more streams to one member per second is retrying without backoff.
+const MAX_STREAMS_PER_SECOND: u32 = 300;
+
+impl Network {
+    /// Creates an empty network whose connections break after `keep_alive` of silence.
+    #[must_use]
+    pub(crate) fn new(rng: SimRng, keep_alive: Duration) -> Network {
+        Network {
+            state: Arc::new(Mutex::new(State {
+                rng,
+                directions: BTreeMap::new(),
+                hosts: BTreeMap::new(),
+            })),
+            changes: SimWatch::channel(0).0,
+            keep_alive,
+            acknowledged_states: AcknowledgedStates::default(),
+            snapshots: Arc::default(),
+        }
+    }
+
+    /// Returns what a member has acknowledged to others as durable.
+    #[must_use]
+    pub(crate) fn acknowledged_state(&self, member: u64) -> AcknowledgedState {
+        self.acknowledged_states.get(member)
+    }
+
+    /// Returns the number of snapshots that members have installed.
+    #[must_use]
+    pub(crate) fn snapshots_installed(&self) -> u64 {
+        self.snapshots.load(Ordering::Relaxed)
+    }
+
+    /// Creates the transport for one incarnation of a member.
+    #[must_use]
+    pub(crate) fn transport(&self, from: u64, handshaker: Arc<Handshaker>) -> Arc<dyn Transport> {
+        Arc::new(SimTransport {
+            network: self.clone(),
+            from,
+            handshakes: Arc::new(Handshakes {
+                handshaker,
+                incarnations: Mutex::default(),
+            }),
+        })
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state.lock());
+        self.changes.send_if_modified(|version| {
+            *version += 1;
+            true
+        });
+    }
+
+    /// Registers a started member, which serves requests from `inbound` in its group.
+    pub(crate) fn up(&self, member: u64, group: TaskGroup, inbound: Arc<Inbound>) {
+        let state = HostState::Up;
+        self.change(|network| {
+            let host = Host {
+                group,
+                inbound,
+                state,
+            };
+            network.hosts.insert(member, host);
+        });
+    }
+
+    /// Marks a member as killed, with its machine either on or powered off.
+    pub(crate) fn down(&self, member: u64, is_powered_off: bool, now: SimInstant) {
+        let state = if is_powered_off {
+            HostState::PoweredOff(now)
+        } else {
+            HostState::Killed
+        };
+        self.set_host(member, state);
+    }
+
+    /// Marks a member as paused.
+    pub(crate) fn pause(&self, member: u64, now: SimInstant) {
+        self.set_host(member, HostState::Paused(now));
+    }
+
+    /// Marks a paused member as running.
+    pub(crate) fn resume(&self, member: u64) {
+        self.set_host(member, HostState::Up);
+    }
+
+    fn set_host(&self, member: u64, state: HostState) {
+        self.change(|network| {
+            if let Some(host) = network.hosts.get_mut(&member) {
+                host.state = state;
+            }
+        });
+    }
+
+    /// Cuts the link from one member to another. Each cut must be healed once.
+    pub(crate) fn cut(&self, from: u64, to: u64, now: SimInstant) {
+        self.change(|network| {
+            let direction = network.directions.entry((from, to)).or_default();
+            direction.cuts += 1;
+            direction.since.get_or_insert(now);
+        });
+    }
+
+    /// Heals one cut.
+    pub(crate) fn heal(&self, from: u64, to: u64) {
+        self.change(|network| {
+            let direction = network.directions.entry((from, to)).or_default();
+            direction.cuts = direction.cuts.saturating_sub(1);
+            if direction.cuts == 0 {
+                direction.since = None;
+            }
+        });
+    }
+
+    /// Sets the quality of a link.
+    pub(crate) fn set_quality(&self, from: u64, to: u64, quality: LinkQuality) {
+        self.change(|network| {
+            network.directions.entry((from, to)).or_default().quality = quality;
+        });
+    }
+
+    /// Draws the arrival time of a message sent now. Returns `None` if it is lost.
+    fn draw_arrival(&self, from: u64, to: u64) -> Option<SimInstant> {
+        let now = SimInstant::now();
+        let mut state = self.state.lock();
+        let State {
+            rng, directions, ..
+        } = &mut *state;
+        let quality = &directions.entry((from, to)).or_default().quality;
+        let micros = rng.random_range(quality.delay.clone());
+        let is_lost = rng.random_bool(quality.loss);
+        (!is_lost).then_some(now + Duration::from_micros(micros))
+    }
+
+    /// Counts a new stream, and panics above the limit, which fails the run.
+    fn count_stream(&self, from: u64, to: u64) {
+        let now = SimInstant::now().since_epoch().as_secs();
+        let mut state = self.state.lock();
+        let (second, count) = &mut state.directions.entry((from, to)).or_default().streams;
+        (*second, *count) = (now, if *second == now { *count + 1 } else { 1 });
+        assert!(
+            *count <= MAX_STREAMS_PER_SECOND,
+            "member {from:x} opens streams to {to:x} without backoff"
+        );
+    }
+
+    fn is_duplicated(&self, from: u64, to: u64) -> bool {
+        let mut state = self.state.lock();
+        let State {
+            rng, directions, ..
+        } = &mut *state;
+        let duplication = directions
+            .entry((from, to))
+            .or_default()
+            .quality
+            .duplication;
+        rng.random_bool(duplication)
+    }
+
+    fn random(&self, range: Range<u64>) -> u64 {
+        self.state.lock().rng.random_range(range)
+    }
+}
+
+/// A connection between a member and one incarnation of another.
+#[derive(Clone)]
+struct Connection {
+    network: Network,
+    from: u64,
+    to: u64,
+    incarnation: TaskGroup,
+}
+
+impl Connection {
+    fn reverse(&self) -> Connection {
+        Connection {
+            network: self.network.clone(),
+            from: self.to,
+            to: self.from,
+            incarnation: self.incarnation,
+        }
+    }
+
+    /// Returns the called member, if it is serving. It is identified by its incarnation, which cannot end during this
+    /// call.
+    fn callee(&self, inbound: &Inbound) -> Option<Arc<dyn Peer>> {
+        let member = {
+            let state = self.network.state.lock();
+            let mut connection = [self.from, self.to].into_iter();
+            connection.find(|member| state.hosts[member].group == self.incarnation)?
+        };
+        let caller = if member == self.to {
+            self.from
+        } else {
+            self.to
+        };
+        let local = inbound.local(caller)?;
+        Some(Arc::new(RecordingPeer {
+            member,
+            local,
+            acknowledged_states: self.network.acknowledged_states.clone(),
+            snapshots: Arc::clone(&self.network.snapshots),
+        }))
+    }
+
+    /// Returns whether the other end is reachable.
+    fn link_state(&self) -> LinkState {
+        let state = self.network.state.lock();
+        let cut = |from, to| {
+            let direction: Option<&Direction> = state.directions.get(&(from, to));
+            direction.and_then(|direction| direction.since)
+        };
+        let silent = [cut(self.from, self.to), cut(self.to, self.from)];
+        let mut since = silent.into_iter().flatten().min();
+        // Both ends must be up, regardless of which one was called.
+        for member in [self.from, self.to] {
+            let Some(host) = state.hosts.get(&member) else {
+                return LinkState::Closed;
+            };
+            match host.state {
+                HostState::Up => {}
+                HostState::Paused(at) | HostState::PoweredOff(at) => {
+                    since = Some(since.map_or(at, |since| since.min(at)));
+                }
+                HostState::Killed if since.is_none() => return LinkState::Closed,
+                HostState::Killed => {}
+            }
+        }
+        let is_same = [self.from, self.to]
+            .iter()
+            .any(|member| state.hosts[member].group == self.incarnation);
+        match since {
+            Some(since) => LinkState::Silent { since },
+            // A restarted machine does not know the connection.
+            None if !is_same => LinkState::Closed,
+            None => LinkState::Open,
+        }
+    }
+
+    /// Returns whether this direction is cut.
+    fn is_cut(&self) -> bool {
+        let state = self.network.state.lock();
+        let direction = state.directions.get(&(self.from, self.to));
+        direction.is_some_and(|direction| direction.cuts > 0)
+    }
+
+    fn changes(&self) -> SimWatchReceiver<u64> {
+        self.network.changes.subscribe()
+    }
+
+    /// Waits until the other end is reachable.
+    async fn open(&self) {
+        let mut changes = self.changes();
+        while self.link_state() != LinkState::Open {
+            changes.changed().await.ok();
+        }
+    }
+
+    /// Waits until this end considers the connection broken.
+    async fn broken(&self) {
+        loop {
+            let mut changes = self.changes();
+            match self.link_state() {
+                LinkState::Open => {
+                    changes.changed().await.ok();
+                }
+                LinkState::Silent { since } => {
+                    let until = since + self.network.keep_alive;
+                    if SimInstant::now() >= until {
+                        return;
+                    }
+                    Simulation::timeout_at(until, changes.changed()).await.ok();
+                }
+                LinkState::Closed => {
+                    let micros = self.network.random(50..1_000);
+                    return Simulation::sleep(Duration::from_micros(micros)).await;
+                }
+            }
+        }
+    }
+
+    /// Waits until a message that is due at `at` is delivered. Returns false if the connection breaks first.
+    async fn arrival(&self, at: SimInstant) -> bool {
+        Simulation::sleep_until(at).await;
+        loop {
+            let mut changes = self.changes();
+            if !self.is_cut() {
+                return true;
+            }
+            let broken = std::pin::pin!(self.broken());
+            let changed = std::pin::pin!(changes.changed());
+            if let Either::Left(_) = select(broken, changed).await {
+                return false;
+            }
+        }
+    }
+
+    /// Returns the output of `wanted`, or `None` if the connection breaks first.
+    async fn unless_broken<T>(&self, wanted: impl Future<Output = T>) -> Option<T> {
+        let wanted = std::pin::pin!(wanted);
+        let broken = std::pin::pin!(self.broken());
+        match select(wanted, broken).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
+        }
+    }
+}
+
+/// Spawns a task in the called member.
+fn spawn_in_callee(group: TaskGroup, future: impl Future<Output = ()> + Send + 'static) {
+    let shared = Shared::current();
+    let (handle, task) = joined(future, Arc::downgrade(&shared));
+    drop(handle);
+    shared.spawn_in(group, task);
+}
+
+fn broken() -> PeerError {
+    PeerError::Interrupted("the connection broke (simulated)".to_owned())
+}
+
+struct SimTransport {
+    network: Network,
+    from: u64,
+    handshakes: Arc<Handshakes>,
+}
+
+/// Tracks the handshakes of a member, which precede all other requests on a connection.
+struct Handshakes {
+    handshaker: Arc<Handshaker>,
+    /// The incarnation of each peer at its last handshake.
+    incarnations: Mutex<BTreeMap<u64, TaskGroup>>,
+}
+
+impl Transport for SimTransport {
+    fn peer_client(&self, to: u64, _: &'static str) -> Arc<dyn Peer> {
+        Arc::new(Link {
+            network: self.network.clone(),
+            from: self.from,
+            to,
+            handshakes: Arc::clone(&self.handshakes),
+        })
+    }
+
+    fn control(&self, to: u64) -> Arc<dyn Peer> {
+        self.peer_client(to, "control")
+    }
+}
+
+#[derive(Clone)]
+struct Link {
+    network: Network,
+    from: u64,
+    to: u64,
+    handshakes: Arc<Handshakes>,
+}
+
+impl Link {
+    /// Connects, and performs the handshake if necessary.
+    async fn connect(&self) -> Result<(Connection, Arc<Inbound>), PeerError> {
+        let (connection, inbound) = self.reach().await?;
+        let Handshakes {
+            handshaker,
+            incarnations,
+        } = &*self.handshakes;
+        if incarnations.lock().get(&self.to) != Some(&connection.incarnation) {
+            let handshake = handshaker.begin(self.to)?;
+            let reply = match self.hello(handshake.request()).await {
+                Err(error @ PeerError::Removed(_)) => {
+                    handshake.rejected_as_removed();
+                    return Err(error);
+                }
+                reply => reply?,
+            };
+            handshaker.finish(handshake, reply).await?;
+            incarnations.lock().insert(self.to, connection.incarnation);
+        }
+        Ok((connection, inbound))
+    }
+
+    /// Waits until this end considers the other member reachable. Sends no message.
+    async fn reach(&self) -> Result<(Connection, Arc<Inbound>), PeerError> {
+        let until = SimInstant::now() + CONNECT_TIMEOUT;
+        loop {
+            let mut changes = self.network.changes.subscribe();
+            let found = {
+                let state = self.network.state.lock();
+                let host = state.hosts.get(&self.to);
+                host.map(|host| (host.group, Arc::clone(&host.inbound)))
+            };
+            if let Some((incarnation, inbound)) = found {
+                let connection = Connection {
+                    network: self.network.clone(),
+                    from: self.from,
+                    to: self.to,
+                    incarnation,
+                };
+                let is_up = match connection.link_state() {
+                    LinkState::Open => true,
+                    // The connection from before the silence has not timed out yet.
+                    LinkState::Silent { since } => {
+                        SimInstant::now() < since + self.network.keep_alive
+                    }
+                    LinkState::Closed => false,
+                };
+                if is_up {
+                    return Ok((connection, inbound));
+                }
+            }
+            let changed = Simulation::timeout_at(until, changes.changed()).await;
+            if changed.is_err() {
+                return Err(PeerError::NotConnected(self.to));
+            }
+        }
+    }
+
+    /// Performs a unary call.
+    fn unary<Q, A, F>(
+        &self,
+        request: Q,
+        may_duplicate: bool,
+        handler: F,
+    ) -> BoxFuture<Result<A, PeerError>>
+    where
+        Q: Clone + Send + 'static,
+        A: Send + 'static,
+        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, PeerError>> + Send + Sync + 'static,
+    {
+        let link = self.clone();
+        Box::pin(async move {
+            let connected = link.connect().await?;
+            link.unary_on(connected, request, may_duplicate, handler)
+                .await
+        })
+    }
+
+    /// Like `unary`, on an existing connection.
+    fn unary_on<Q, A, F>(
+        &self,
+        (connection, inbound): (Connection, Arc<Inbound>),
+        request: Q,
+        may_duplicate: bool,
+        handler: F,
+    ) -> BoxFuture<Result<A, PeerError>>
+    where
+        Q: Clone + Send + 'static,
+        A: Send + 'static,
+        F: Fn(Arc<dyn Peer>, Q) -> BoxFuture<Result<A, PeerError>> + Send + Sync + 'static,
+    {
+        let link = self.clone();
+        Box::pin(async move {
+            let is_duplicated = may_duplicate && link.network.is_duplicated(link.from, link.to);
+            let handler = Arc::new(handler);
+            let (sender, mut responses) = unbounded_channel();
+            for _ in 0..1 + u8::from(is_duplicated) {
+                let Some(arrival) = link.network.draw_arrival(link.from, link.to) else {
+                    continue;
+                };
+                let (connection, inbound) = (connection.clone(), Arc::clone(&inbound));
+                let (request, handler, sender) =
+                    (request.clone(), Arc::clone(&handler), sender.clone());
+                spawn_in_callee(connection.incarnation, async move {
+                    if !connection.arrival(arrival).await {
+                        return;
+                    }
+                    let response = match connection.callee(&inbound) {
+                        Some(local) => handler(local, request).await,
+                        None => Err(starting()),
+                    };
+                    if let Some(arrival) = connection
+                        .network
+                        .draw_arrival(connection.to, connection.from)
+                    {
+                        sender.send((arrival, over_the_wire(response))).ok();
+                    }
+                });
+            }
+            drop(sender);
+            let call = connection.unless_broken(async {
+                let (arrival, response) = responses.recv().await?;
+                connection
+                    .reverse()
+                    .arrival(arrival)
+                    .await
+                    .then_some(response)
+            });
+            match call.await.flatten() {
+                Some(response) => response,
+                None => {
+                    // The request or the response was lost, which takes time to detect.
+                    let longest = u64::try_from(link.network.keep_alive.as_micros());
+                    let micros = link.network.random(0..longest.unwrap_or(u64::MAX));
+                    Simulation::sleep(Duration::from_micros(micros)).await;
+                    Err(broken())
+                }
+            }
+        })
+    }
+
+    /// Opens a bidirectional stream.
+    fn open<Q, A, F>(
+        &self,
+        requests: RequestStream<Q>,
+        open: F,
+    ) -> BoxFuture<Result<ResponseStream<A>, PeerError>>
+    where
+        Q: Send + 'static,
+        A: Send + 'static,
+        F: FnOnce(
+                Arc<dyn Peer>,
+                RequestStream<Q>,
+            ) -> BoxFuture<Result<ResponseStream<A>, PeerError>>
+            + Send
+            + 'static,
+    {
+        let link = self.clone();
+        Box::pin(async move {
+            let (connection, inbound) = link.connect().await?;
+            let (request_sender, request_receiver) = unbounded_channel();
+            let (response_sender, response_receiver) = unbounded_channel();
+            let (stop, stopped) = AbortHandle::new_pair();
+            let sending = send_requests(connection.clone(), requests, request_sender);
+            drop(Simulation::spawn(Abortable::new(sending, stopped)));
+            let guard = AbortOnDrop(stop);
+
+            let (breaks, broken_off) = AbortHandle::new_pair();
+            let incoming = incoming(connection.clone(), request_receiver, breaks);
+            let reverse = connection.reverse();
+            let opening = link.network.draw_arrival(link.from, link.to);
+            let serving = async move {
+                let Some(opening) = opening else { return };
+                if !reverse.reverse().arrival(opening).await {
+                    return;
+                }
+                let opened = match reverse.callee(&inbound) {
+                    Some(local) => open(local, incoming).await,
+                    None => Err(starting()),
+                };
+                send_responses(reverse, opened, response_sender).await;
+            };
+            // No responses are sent on a broken connection.
+            let serving = Abortable::new(serving, broken_off);
+            spawn_in_callee(connection.incarnation, async move {
+                serving.await.ok();
+            });
+
+            let mut responses = Incoming {
+                connection: connection.reverse(),
+                receiver: response_receiver,
+            };
+            match responses.next().await {
+                Some(Frame::Opened) => {}
+                Some(Frame::Failed(error)) => return Err(error),
+                Some(Frame::Ended | Frame::Item(_)) | None => return Err(broken()),
+            }
+            let responses = stream::unfold(Some((responses, guard)), |state| async move {
+                let (mut responses, guard) = state?;
+                match responses.next().await {
+                    Some(Frame::Item(item)) => Some((Ok(item), Some((responses, guard)))),
+                    Some(Frame::Failed(error)) => Some((Err(error), None)),
+                    Some(Frame::Ended) => None,
+                    Some(Frame::Opened) | None => Some((Err(broken()), None)),
+                }
+            });
+            Ok(Box::pin(responses) as ResponseStream<A>)
+        })
+    }
+}
+
+/// Aborts a task when dropped.
+struct AbortOnDrop(AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+/// A message from the server on a stream.
+enum Frame<T> {
+    Opened,
+    Item(T),
+    Failed(PeerError),
+    Ended,
+}
+
+fn starting() -> PeerError {
+    PeerError::Rejected("the member is starting".to_owned())
+}
+
+/// Converts an error to the form that the caller receives.
+fn over_the_wire<T>(response: Result<T, PeerError>) -> Result<T, PeerError> {
+    response.map_err(|error| match error {
+        PeerError::Rejected(reason) => PeerError::Rejected(reason),
+        PeerError::Removed(by) => PeerError::Removed(by),
+        other => PeerError::Interrupted(other.to_string()),
+    })
+}
+
+/// A message of a stream with its arrival time; `None` if it is lost, which breaks the stream.
+type Sent<T> = Option<(SimInstant, T)>;
+
+/// Sends a message in order. Returns false if it is lost or the receiver is gone.
+fn send<T>(
+    connection: &Connection,
+    last: &mut SimInstant,
+    sender: &UnboundedSender<Sent<T>>,
+    item: T,
+) -> bool {
+    let sent = connection
+        .network
+        .draw_arrival(connection.from, connection.to)
+        .map(|arrival| {
+            *last = arrival.max(*last);
+            (*last, item)
+        });
+    let is_lost = sent.is_none();
+    sender.send(sent).is_ok() && !is_lost
+}
+
+async fn send_requests<T>(
+    connection: Connection,
+    mut requests: RequestStream<T>,
+    sender: UnboundedSender<Sent<T>>,
+) {
+    let mut last = SimInstant::now();
+    while let Some(request) = requests.next().await {
+        if !send(&connection, &mut last, &sender, request) {
+            return;
+        }
+    }
+}
+
+async fn send_responses<T: Send + 'static>(
+    connection: Connection,
+    opened: Result<ResponseStream<T>, PeerError>,
+    sender: UnboundedSender<Sent<Frame<T>>>,
+) {
+    let mut last = SimInstant::now();
+    let mut responses = match opened {
+        Ok(responses) => responses,
+        Err(error) => {
+            let Err(error) = over_the_wire::<()>(Err(error)) else {
+                return;
+            };
+            send(&connection, &mut last, &sender, Frame::Failed(error));
+            return;
+        }
+    };
+    if !send(&connection, &mut last, &sender, Frame::Opened) {
+        return;
+    }
+    while let Some(response) = connection.unless_broken(responses.next()).await {
+        let response = match response.map(over_the_wire) {
+            Some(Ok(item)) => Frame::Item(item),
+            Some(Err(error)) => Frame::Failed(error),
+            None => Frame::Ended,
+        };
+        let is_last = !matches!(response, Frame::Item(_));
+        if !send(&connection, &mut last, &sender, response) || is_last {
+            return;
+        }
+    }
+}
+
+/// The receiving end of a stream.
+struct Incoming<T> {
+    connection: Connection,
+    receiver: UnboundedReceiver<Sent<T>>,
+}
+
+impl<T> Incoming<T> {
+    /// Returns the next message, or `None` if the sender is gone or the connection broke.
+    async fn next(&mut self) -> Option<T> {
+        let Self {
+            connection,
+            receiver,
+        } = self;
+        let Some(sent) = connection.unless_broken(receiver.recv()).await? else {
+            // A machine without power cannot signal the end of its stream.
+            connection.unless_broken(connection.open()).await;
+            return None;
+        };
+        let (arrival, item) = sent?;
+        connection.arrival(arrival).await.then_some(item)
+    }
+}
+
+/// Returns the incoming requests of a stream. If the stream breaks, its responses are aborted too.
+fn incoming<T: Send + 'static>(
+    connection: Connection,
+    receiver: UnboundedReceiver<Sent<T>>,
+    breaks: AbortHandle,
+) -> RequestStream<T> {
+    let incoming = Incoming {
+        connection,
+        receiver,
+    };
+    Box::pin(stream::unfold(
+        (incoming, breaks),
+        |(mut incoming, breaks)| async move {
+            let Incoming {
+                connection,
+                receiver,
+            } = &mut incoming;
+            let item = match connection.unless_broken(receiver.recv()).await {
+                // The sender has finished, provided that it can still signal that.
+                Some(None) if connection.unless_broken(connection.open()).await.is_some() => {
+                    return None;
+                }
+                Some(Some(Some((arrival, item)))) => {
+                    connection.arrival(arrival).await.then_some(item)
+                }
+                Some(Some(None) | None) | None => None,
+            };
+            let Some(item) = item else {
+                breaks.abort();
+                return None;
+            };
+            Some((item, (incoming, breaks)))
+        },
+    ))
+}
+
+impl Peer for Link {
+    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
+        let link = self.clone();
+        Box::pin(async move {
+            let reached = link.reach().await?;
+            let call = link.unary_on(reached, request, true, |local, request| {
+                local.hello(request)
+            });
+            call.await
+        })
+    }
+
+    fn append(
+        &self,
+        requests: RequestStream<AppendRequest>,
+    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
+        self.network.count_stream(self.from, self.to);
+        self.open(requests, |local, requests| local.append(requests))
+    }
+
+    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
+        self.unary(request, true, |local, request| local.vote(request))
+    }
+
+    fn transfer_leader(
+        &self,
+        request: TransferLeaderRequest,
+    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
+        self.unary(request, false, |local, request| {
+            local.transfer_leader(request)
+        })
+    }
+
+    fn read_index(
+        &self,
+        request: ReadIndexRequest,
+    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
+        self.unary(request, true, |local, request| local.read_index(request))
+    }
+
+    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
+        self.unary(request, true, |local, request| local.term(request))
+    }
+
+    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
+        self.unary(request, true, |local, request| local.hash(request))
+    }
+
+    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
+        self.unary(request, true, |local, request| local.leases(request))
+    }
+
+    fn forward(
+        &self,
+        requests: RequestStream<ForwardRequest>,
+    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
+        self.open(requests, |local, requests| local.forward(requests))
+    }
+
+    fn snapshot(
+        &self,
+        requests: RequestStream<SnapshotRequest>,
+    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
+        self.open(requests, |local, requests| local.snapshot(requests))
+    }
+}
