@@ -1,5 +1,6 @@
 # On Debian with a Rust toolchain, each target installs what it needs. Plain cargo works too: docs/contributing.md.
 #   make run            build and start a node; a cluster: make run NODES=3
+#   make demo           partition a cluster, and watch it avoid split brain
 #   make test           what CI runs; only formatting and clippy: make lint
 #   make test-long      the slow tests; a subset: make test-long PARTS="faults mutants"
 #   make explore        tests and fault injection with new seeds, for MINUTES=60
@@ -17,8 +18,8 @@ export HOLDFAST_CACHE ?= $(HOME)/.cache/holdfast
 export PATH := $(HOLDFAST_CACHE)/tools/bin:$(PATH)
 INSTALL := .ci/tools.sh
 SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
-# Every target selects the same packages. A different selection would change features and rebuild dependencies.
-ALL := --workspace --locked
+# Every target selects the same packages and features. A different selection would rebuild dependencies.
+ALL := --locked --features integration
 
 .PHONY: $(shell sed -n 's/^\([a-z-]*\):.*/\1/p' Makefile)
 .NOTPARALLEL:
@@ -41,6 +42,9 @@ else
 	@target/quick/holdfast --data-dir $(DATA) --listen-api-urls https://127.0.0.1:6443
 endif
 
+demo: quick
+	cargo run --profile quick --locked -p holdfast-jepsen -- demo --binary target/quick/holdfast
+
 CLUSTER = $(SUDO:sudo=sudo -E) server/tests/e2e/cluster
 KUBELET = $(if $(SUDO),kwok,real)
 cluster: quick
@@ -59,21 +63,16 @@ conformance: quick
 lint: setup
 	cargo fmt --all --check
 	cargo clippy $(ALL) --all-targets -- -D warnings
-	cargo clippy $(ALL) --test '*' -- -D warnings
-
-# Checks the feature sets that library users get: the store without RocksDB, and the client without `kube`.
-check-features: setup
-	cargo check --locked -p holdfast-testing -p holdfast-client
 
 test-build: setup
 	@$(INSTALL) test etcd kubectl
-	cargo build $(ALL) --bins --examples --test '*'
+	cargo build $(ALL) --bins --examples --tests
 
-# The integration tests mostly wait for other processes, so they run with two threads per core.
-INTEGRATION := api cluster command_line etcd faults live processes smoke existing_cluster
-test: lint check-features test-build
-	cargo test $(ALL) --no-fail-fast
-	cargo test $(ALL) --no-fail-fast $(INTEGRATION:%=--test %) -- --test-threads=$$((2 * $$(nproc)))
+# Many tests wait for other processes, so they run with two threads per core. Those that need root end in `_as_root`.
+export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
+test: lint test-build
+	cargo test $(ALL) --no-fail-fast $(if $(SUDO),-- --skip _as_root)
+	$(if $(SUDO),cargo test $(ALL) --no-fail-fast --tests --config 'target."cfg(unix)".runner="sudo -E"' _as_root)
 
 test-long: test-build
 	@.ci/test-long.sh $(PARTS)
@@ -123,10 +122,12 @@ audit:
 	cargo deny --locked check $(CHECKS)
 
 doc: setup
-	RUSTDOCFLAGS=-Dwarnings cargo doc $(ALL) --no-deps
+	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --locked --no-deps
 
 PUBLISHED := proto net state store etcd machinery apiserver server client testing
+# The check has the features that users of these libraries get: no RocksDB, and no `kube`.
 package: setup
+	cargo check --locked -p holdfast-testing -p holdfast-client
 	cargo package --locked $(PUBLISHED:%=-p holdfast-%) $(FLAGS)
 
 clean:

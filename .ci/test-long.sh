@@ -4,20 +4,27 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness delays seeds browser clients kueue envtest library package control-plane cluster etcd-e2e upgrade doc mutants dist deploy)
+parts=(faults controls robustness delays repetitions seeds benches browser clients kube-rs kueue envtest library package control-plane cluster etcd-e2e upgrade doc mutants dist deploy)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
+# The upgrade test starts from the last release. Until there is one, it starts from this commit.
+previous=2228fe00461fb2462df2514c4c2e5018268a79ec
 
-tests() { cargo test --workspace --locked --no-fail-fast "$@"; }
+# Runs `cargo test`, which would succeed if a filter matched no test.
+tests() {
+  cargo test --locked --features integration --no-fail-fast "$@" | tee target/test-long.log
+  grep -qE '^test result: ok\. [1-9]' target/test-long.log || { echo "No test matches: $*" >&2 && return 1; }
+}
+tests_as_root() { tests ${sudo:+--config 'target."cfg(unix)".runner="sudo -E"'} "$@"; }
 
 # Runs real clusters under each type of fault, with our checkers.
 part_faults() {
-  tests --test processes -- --ignored partitions::
-  target/debug/jepsen suite --binary "$holdfast" --minutes "${MINUTES:-3}" --converge-ms 30000 --seed "${SEED:-15}"
+  tests_as_root --test processes -- --ignored partitions::
+  $sudo target/debug/jepsen suite --binary "$holdfast" --minutes "${MINUTES:-3}" --converge-ms 30000 --seed "${SEED:-15}"
 }
 
 # Control experiments on upstream etcd: the harness must pass it, and must detect injected errors.
-part_controls() { tests --test processes -- --ignored --test-threads=1 cluster::; }
+part_controls() { tests_as_root --test processes -- --ignored --test-threads=1 cluster::; }
 
 # The traffic generators and checkers of etcd's robustness suite.
 part_robustness() {
@@ -33,6 +40,19 @@ part_delays() {
   $sudo target/debug/jepsen robustness "${options[@]}" --checker "$(command -v robustness)"
 }
 
+# `make test`, with all repetitions of its randomized tests.
+part_repetitions() { LONG=1 make --no-print-directory test; }
+
+# The subcommands of the benchmark tool that generate load.
+part_benches() { tests --test commands -- --ignored; }
+
+# The operator example and the client's `kube` feature.
+part_kube-rs() {
+  cargo clippy --locked -p operator-example -p holdfast-client --all-targets -- -D warnings
+  tests -p operator-example -p holdfast-client --lib --test operator
+  tests --test server -- --ignored example_operator
+}
+
 # The simulation, with more cases than in `make test`.
 part_seeds() {
   SEEDS=${SEEDS:-500} tests --test simulation -- --include-ignored multi_node::
@@ -40,19 +60,19 @@ part_seeds() {
 
 part_browser() {
   .ci/tools.sh browser
-  tests --test api -- --ignored ui::
+  tests --test server -- --ignored ui::
 }
 
 # Third-party client libraries.
 part_clients() {
   .ci/tools.sh clients
-  tests --test api --test cluster -- --ignored operators:: client_go_informer kube_apiservers_storage
+  tests --test server -- --ignored operators:: client_go_informer kube_apiservers_storage
 }
 
 # A real operator that depends on admission webhooks.
 part_kueue() {
   .ci/tools.sh kueue
-  tests --test api -- --ignored kueue::
+  tests --test server -- --ignored kueue::
 }
 
 # Twenty control planes at once, and test suites that use envtest. RUN selects a subset.
@@ -72,7 +92,7 @@ part_library() { tests --test library -- --ignored; }
 # Upstream kube-apiserver, kube-controller-manager and kube-scheduler.
 part_control-plane() {
   .ci/tools.sh kubernetes kwok clients
-  tests --test api --test cluster -- --ignored control_plane
+  tests --test server -- --ignored control_plane
 }
 
 # Real nodes that kubeadm has joined to three members.
@@ -87,17 +107,17 @@ part_etcd-e2e() {
   server/tests/e2e/etcd.sh "$holdfast" "${RUN:-}"
 }
 
-# A rolling upgrade from the last tagged version, or from the binary in HOLDFAST_RELEASED_BIN.
+# A rolling upgrade from the previous version, or from the binary in HOLDFAST_RELEASED_BIN.
 part_upgrade() {
   if [ -z "${HOLDFAST_RELEASED_BIN:-}" ]; then
-    tag=$(git describe --tags --abbrev=0 --match 'v*' 2>/dev/null) || { echo "No version is tagged yet." && return; }
+    tag=$(git describe --tags --abbrev=0 --match 'v*' 2>/dev/null) || tag=$previous
     sources=target/released/$tag
     mkdir -p "$sources"
     git archive "$tag" | tar -x -C "$sources"
     make -C "$sources" quick
     export HOLDFAST_RELEASED_BIN=$PWD/$sources/target/quick/holdfast
   fi
-  tests --test cluster -- --ignored upgrade::
+  tests --test server -- --ignored upgrade::
 }
 
 # Builds the API documentation and checks its links.
@@ -111,7 +131,7 @@ part_mutants() { jepsen/mutants.sh ${ONLY:-}; }
 part_dist() {
   make --no-print-directory dist
   if ldd target/dist/holdfast | grep -E 'rocksdb|stdc\+\+'; then return 1; fi
-  HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test etcd --test api --test processes -- etcdctl:: kubectl:: kill_loop::
+  HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test server --test processes -- etcdctl:: kubectl:: kill_loop::
 }
 
 # Installs the .deb, runs the image under containerd, and has Prometheus monitor a cluster of both.

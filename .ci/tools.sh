@@ -57,7 +57,7 @@ pip() {
 # go_build DIRECTORY ARGUMENT.. builds from the Go module proxy, pinned by the go.sum in DIRECTORY.
 go_build() {
   install_go
-  CGO_ENABLED=0 go -C "$1" "${verb:-build}" -mod=readonly -trimpath -ldflags "-s -w ${ldflags:-}" "${@:2}"
+  CGO_ENABLED=0 go -C "$1" "${verb:-build}" -mod=readonly -trimpath -gcflags=all=-dwarf=false -ldflags "-s -w ${ldflags:-}" "${@:2}"
 }
 
 install_build() {

@@ -19,7 +19,7 @@ record_failures() {
   awk '
     function emit(command) { print command; emitted++; here++ }
     function finish() {
-      if (test != "") emit(seed "cargo test --workspace --locked " target " -- --include-ignored --exact --nocapture " test)
+      if (test != "") emit(seed "cargo test --locked --features integration " target " -- --include-ignored --exact --nocapture " test)
       test = seed = ""
     }
     /^ +Running / {
@@ -33,7 +33,7 @@ record_failures() {
     /^(failures:|test result: .*)$/ { finish() }
     test != "" && match($0, /SEED=[0-9]+/) { seed = substr($0, RSTART, RLENGTH) " " }
     # A process that was killed names no test.
-    /^error: test failed, to rerun pass / && !here { emit("cargo test --workspace --locked " target) }
+    /^error: test failed, to rerun pass / && !here { emit("cargo test --locked --features integration " target) }
     /^to reproduce: / { sub(/^to reproduce: /, ""); emit($0) }
     END { if (!emitted) print "(see " FILENAME ")" }
   ' "$1" | tee -a "$failed"
@@ -54,11 +54,11 @@ try() {
 }
 
 # Fail early on compile errors, which would otherwise repeat in every round.
-cargo test --workspace --locked --no-run
+cargo test --locked --features integration --no-run
 trap 'finish $?' EXIT
 while [ "$(date +%s)" -lt "$end" ]; do
   seed=$(date +%s)
-  try "$seed-tests" env EXPLORE=1 SEEDS=300 cargo test --workspace --locked --no-fail-fast --lib --test '*'
+  try "$seed-tests" env EXPLORE=1 LONG=1 SEEDS=300 cargo test --locked --features integration --no-fail-fast --tests
   try "$seed-kubernetes" .ci/test-long.sh control-plane
   try "$seed-faults" env MINUTES=10 SEED="$seed" .ci/test-long.sh faults robustness
 done

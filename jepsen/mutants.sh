@@ -27,13 +27,13 @@ voters-changed-without-majority  simulation multi_node::replacing_a_member has c
 revision-skipped      watch      $watch   events are missing
 events-repeated       watch      $watch   were duplicated
 overflow-lost         watch      $watch   events are missing|before all events were delivered
-cut-off-unnoticed     api        partitions::an_isolated_follower the watch should end
+cut-off-unnoticed     server     partitions::an_isolated_follower the watch should end
 "
 
 # Some mutants need a rare combination of faults.
-export SEEDS=300
-cargo_test() { cargo test --workspace --locked --features holdfast-state/mutants "$@"; }
-cargo_test --no-run --test simulation --test watch --test api
+export SEEDS=300 LONG=1
+cargo_test() { cargo test --locked --features integration,holdfast-state/mutants "$@"; }
+cargo_test --no-run --test simulation --test watch --test server
 logs=target/mutants
 mkdir -p "$logs"
 status=0

@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 RUSTC_WORKSPACE_WRAPPER=$PWD/jepsen/fuzz/instrument.sh \
-  cargo build --workspace --locked --example fuzz --features holdfast-fuzz/libfuzzer
+  cargo build --locked --example fuzz --features holdfast-fuzz/libfuzzer
 fuzzer=target/debug/examples/fuzz
 [ $# != 0 ] || set -- $(basename -s .rs jepsen/fuzz/src/targets/*.rs | grep -vx mod)
 

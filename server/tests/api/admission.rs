@@ -11,13 +11,13 @@ use holdfast_testkit::eventually;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::auth::{RBAC, binding, events_until, flag};
-use crate::cluster::{self, Requests as _};
-use crate::harness::{
+use crate::api::auth::{RBAC, binding, events_until, flag};
+use crate::api::cluster::{self, Requests as _};
+use crate::api::harness::{
     Api, CONFIG_MAPS, NAMESPACES, PODS, config_map, config_map_with, deployment, pod,
 };
-use crate::http_client::{Connection, MERGE, delete, get, patch, post};
-use crate::json_server::JsonServer;
+use crate::api::http_client::{Connection, MERGE, delete, get, patch, post};
+use crate::api::json_server::JsonServer;
 
 const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";

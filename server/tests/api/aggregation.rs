@@ -8,10 +8,10 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_testkit::eventually;
 use serde_json::{Value, json};
 
-use crate::auth::{RBAC, binding};
-use crate::backend::{Backend, Received, Reply};
-use crate::harness::{Api, CONFIG_MAPS, NAMESPACES, config_map, config_map_with};
-use crate::http_client::{delete, get, post};
+use crate::api::auth::{RBAC, binding};
+use crate::api::backend::{Backend, Received, Reply};
+use crate::api::harness::{Api, CONFIG_MAPS, NAMESPACES, config_map, config_map_with};
+use crate::api::http_client::{delete, get, post};
 
 const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 const GROUP: &str = "/apis/example.com/v1";

@@ -3,8 +3,8 @@
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use serde_json::{Value, json};
 
-use crate::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
-use crate::http_client::{MERGE, Request, YAML, get, patch, post};
+use crate::api::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
+use crate::api::http_client::{MERGE, Request, YAML, get, patch, post};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const WIDGETS: &str = "/apis/example.com/v1/widgets";

@@ -9,8 +9,8 @@ use std::time::Duration;
 use holdfast_testkit::{Cluster, check, eventually, workspace_binary};
 use serde_json::{Value, json};
 
-use crate::custom_resources;
-use crate::http_client::{Connection, Event, Request, Response, Watch, get, post, put};
+use crate::api::custom_resources;
+use crate::api::http_client::{Connection, Event, Request, Response, Watch, get, post, put};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 
 use super::harness::Api;
 use super::http_client::{MERGE, delete, get, patch, post, put};
-use crate::auth::{RBAC, binding};
-use crate::json_server::JsonServer;
+use crate::api::auth::{RBAC, binding};
+use crate::api::json_server::JsonServer;
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/doors.example.com";

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::Api;
-use crate::http_client::{MERGE, delete, get, patch, post, put};
+use crate::api::harness::Api;
+use crate::api::http_client::{MERGE, delete, get, patch, post, put};
 
 pub(crate) const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::harness::{Api, CONFIG_MAPS, config_map, pod};
-use crate::http_client::{Response, delete, get, post};
+use crate::api::harness::{Api, CONFIG_MAPS, config_map, pod};
+use crate::api::http_client::{Response, delete, get, post};
 
 /// Sends a write whose body never arrives.
 fn stalled_write(api: &Api, query: &str) -> Response {

@@ -4,8 +4,8 @@ use holdfast_testkit::Node;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::Api;
-use crate::http_client::{get, put};
+use crate::api::harness::Api;
+use crate::api::http_client::{get, put};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";

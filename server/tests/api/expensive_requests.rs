@@ -8,8 +8,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_testkit::raw::Client;
 use serde_json::{Value, json};
 
-use crate::harness::{Api, CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, deployment};
-use crate::http_client::{self, Request, STRATEGIC, patch};
+use crate::api::harness::{Api, CONFIG_MAPS, DEPLOYMENTS, PODS, config_map, deployment};
+use crate::api::http_client::{self, Request, STRATEGIC, patch};
 
 /// Returns a list of items whose total JSON size is about `bytes`.
 fn items_of_size(bytes: usize, item: impl Fn(usize) -> Value) -> Vec<Value> {

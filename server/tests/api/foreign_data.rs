@@ -3,7 +3,7 @@
 use holdfast_testkit::Node;
 use tempfile::TempDir;
 
-use crate::harness::{Api, CONFIG_MAPS, config_map, etcdctl};
+use crate::api::harness::{Api, CONFIG_MAPS, config_map, etcdctl};
 
 #[test]
 fn the_data_of_kube_apiserver_is_refused_and_left_unchanged() {

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::custom_resources::{CRDS, crd};
-use crate::harness::{Api, NAMESPACES, PODS, config_map, config_map_with, etcdctl, pod};
-use crate::http_client::{JSON_PATCH, MERGE, delete, patch};
+use crate::api::custom_resources::{CRDS, crd};
+use crate::api::harness::{Api, NAMESPACES, PODS, config_map, config_map_with, etcdctl, pod};
+use crate::api::http_client::{JSON_PATCH, MERGE, delete, patch};
 
 fn reference(owner: &Value) -> Value {
     json!({

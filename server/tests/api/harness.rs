@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::http_client::{self, Connection, Event, Request, Response, Watch};
-use crate::tls_proxy;
+use crate::api::tls_proxy;
 
 pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -263,7 +263,7 @@ macro_rules! error_tests {
     ($($name:ident: $request:expr => $code:literal $reason:literal $message:expr;)*) => {$(
         #[test]
         fn $name() {
-            let api = $crate::harness::Api::shared();
+            let api = $crate::api::harness::Api::shared();
             api.send(&$request).assert_error($code, $reason, $message);
         }
     )*};

@@ -9,8 +9,8 @@ use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::{Node, free_port, tool};
 use serde_json::{Value, json};
 
-use crate::harness::{Api, PODS, pod};
-use crate::http_client::{delete, post};
+use crate::api::harness::{Api, PODS, pod};
+use crate::api::http_client::{delete, post};
 
 const KUEUE: &str = "/apis/kueue.x-k8s.io/v1beta2";
 const JOBS: &str = "/apis/batch/v1/namespaces/default/jobs";

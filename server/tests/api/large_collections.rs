@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Api, CONFIG_MAPS, config_map_with};
-use crate::http_client::{MERGE, PROTOBUF, Watch, delete, get, patch, post, post_raw};
-use crate::protobuf_responses::assert_same;
+use crate::api::harness::{Api, CONFIG_MAPS, config_map_with};
+use crate::api::http_client::{MERGE, PROTOBUF, Watch, delete, get, patch, post, post_raw};
+use crate::api::protobuf_responses::assert_same;
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::harness::{Api, PODS, config_map_with, pod};
-use crate::http_client::{MERGE, PROTOBUF, delete, get, patch, post};
+use crate::api::harness::{Api, PODS, config_map_with, pod};
+use crate::api::http_client::{MERGE, PROTOBUF, delete, get, patch, post};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 

@@ -15,9 +15,11 @@ use holdfast_server::Config;
 use holdfast_testkit::raw;
 use http_body_util::StreamBody;
 use tonic::Code;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
 
-use crate::harness::{CONFIG_MAPS, config_map};
-use crate::http_client::{Connection, Watch, get, post};
+use crate::api::harness::{CONFIG_MAPS, config_map};
+use crate::api::http_client::{Connection, Watch, get, post};
 
 /// Panics in the handler, in offloaded work, or in the response body.
 struct Buggy(Offload);
@@ -107,6 +109,9 @@ fn a_member_keeps_its_connections_and_watches_after_a_panic() {
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::DEBUG)
         .with_writer(|| BuggyLog)
+        .finish()
+        // The subscriber is global, and other tests would spend their time on the messages of libraries.
+        .with(Targets::new().with_target("holdfast", tracing::Level::DEBUG))
         .init();
     let (pki, secure) = (
         tempfile::tempdir().unwrap(),
@@ -132,7 +137,7 @@ fn a_member_keeps_its_connections_and_watches_after_a_panic() {
     let mut watch = Watch::open(&api, &watch).unwrap();
 
     let mut anonymous =
-        Connection::open(&crate::tls_proxy::open(&secure, pki.path(), None)).unwrap();
+        Connection::open(&crate::api::tls_proxy::open(&secure, pki.path(), None)).unwrap();
     let response = anonymous.call(&get(CONFIG_MAPS).header("authorization", "Bearer invalid"));
     response
         .unwrap()

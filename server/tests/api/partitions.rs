@@ -10,9 +10,9 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
-use crate::cluster::Requests as _;
-use crate::harness::{CONFIG_MAPS, config_map};
-use crate::http_client::{Watch, get, post};
+use crate::api::cluster::Requests as _;
+use crate::api::harness::{CONFIG_MAPS, config_map};
+use crate::api::http_client::{Watch, get, post};
 
 fn partitionable(members: usize) -> Cluster {
     Cluster::new(members)
@@ -114,7 +114,7 @@ async fn a_leader_and_its_follower_in_a_minority_end_their_watches() {
 
 #[test]
 fn a_follower_with_a_stalled_disk_ends_its_watches() {
-    let mut cluster = crate::cluster::start();
+    let mut cluster = crate::api::cluster::start();
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     let stale = watch(&cluster, follower, "");

@@ -6,9 +6,9 @@ use std::process::Command;
 use holdfast_testkit::Node;
 use tempfile::TempDir;
 
-use crate::harness::Api;
-use crate::http_client::{Connection, get};
-use crate::tls_proxy;
+use crate::api::harness::Api;
+use crate::api::http_client::{Connection, get};
+use crate::api::tls_proxy;
 
 fn openssl(dir: &Path, arguments: &str) {
     let output = Command::new("openssl")

@@ -486,7 +486,7 @@ fn requests_for_a_compacted_version_are_rejected_as_expired() {
         .unwrap()
         .parse()
         .unwrap();
-    let admin = crate::tls_proxy::open_for_grpc(&api.etcd, &api.pki());
+    let admin = crate::api::tls_proxy::open_for_grpc(&api.etcd, &api.pki());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

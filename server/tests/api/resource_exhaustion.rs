@@ -13,8 +13,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::harness::{Api, CONFIG_MAPS, config_map};
-use crate::http_client::{Connection, Watch, get, post, put};
+use crate::api::harness::{Api, CONFIG_MAPS, config_map};
+use crate::api::http_client::{Connection, Watch, get, post, put};
 
 /// Sends a request without its last byte.
 fn unfinished(endpoint: &str, path: &str, media_type: &str, length: usize) -> TcpStream {

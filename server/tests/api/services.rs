@@ -3,9 +3,9 @@
 use holdfast_testkit::{Cluster, check, eventually};
 use serde_json::{Value, json};
 
-use crate::cluster::Requests as _;
-use crate::harness::{Api, etcdctl};
-use crate::http_client::{MERGE, delete, get, patch, post, put};
+use crate::api::cluster::Requests as _;
+use crate::api::harness::{Api, etcdctl};
+use crate::api::http_client::{MERGE, delete, get, patch, post, put};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const SLICE: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes";

@@ -7,10 +7,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_testkit::eventually;
 use serde_json::{Value, json};
 
-use crate::auth::{RBAC, binding, events_until};
-use crate::backend::{Backend, Received, Reply};
-use crate::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
-use crate::http_client::{MERGE, Request, Watch, get, patch, post, post_raw};
+use crate::api::auth::{RBAC, binding, events_until};
+use crate::api::backend::{Backend, Received, Reply};
+use crate::api::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
+use crate::api::http_client::{MERGE, Request, Watch, get, patch, post, post_raw};
 
 fn text(code: u16, body: &str) -> Reply {
     Reply::Complete(code, "", body.to_owned())

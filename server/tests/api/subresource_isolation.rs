@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use holdfast_machinery::scheme::api_resource::Scheme;
 use serde_json::{Value, json};
 
-use crate::harness::{Api, NAMESPACES};
-use crate::http_client::put;
-use crate::manifests::Manifest;
+use crate::api::harness::{Api, NAMESPACES};
+use crate::api::http_client::put;
+use crate::api::manifests::Manifest;
 
 /// Returns objects of the resources that have subresources but no manifest.
 fn more_objects() -> Vec<(String, Value)> {

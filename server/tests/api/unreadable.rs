@@ -3,10 +3,12 @@
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 
-use crate::auth::{RBAC, binding};
-use crate::custom_resources::crd;
-use crate::harness::{Api, CONFIG_MAPS, config_map};
-use crate::http_client::{Connection, JSON, MERGE, PROTOBUF, YAML, delete, get, patch, post, put};
+use crate::api::auth::{RBAC, binding};
+use crate::api::custom_resources::crd;
+use crate::api::harness::{Api, CONFIG_MAPS, config_map};
+use crate::api::http_client::{
+    Connection, JSON, MERGE, PROTOBUF, YAML, delete, get, patch, post, put,
+};
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const OPTION: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";

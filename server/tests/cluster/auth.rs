@@ -13,7 +13,7 @@ use holdfast_testkit::Cluster;
 use holdfast_testkit::raw::Client;
 use tonic::Request;
 
-use crate::clients::Clients as _;
+use crate::cluster::clients::Clients as _;
 
 async fn add_user(client: &Client, name: &str) {
     let request = AuthUserAddRequest {

@@ -10,7 +10,7 @@ use holdfast_state::engine::{Batch, Step};
 use holdfast_state::schema::ColumnFamily;
 use holdfast_testkit::{Cluster, Node, Signal, check, eventually, http};
 
-use crate::clients::Clients as _;
+use crate::cluster::clients::Clients as _;
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp")

@@ -4,7 +4,7 @@ use holdfast_testkit::disk::Disk;
 use holdfast_testkit::fault::Fault;
 use holdfast_testkit::{Cluster, eventually_async};
 
-use crate::clients::Clients as _;
+use crate::cluster::clients::Clients as _;
 
 /// Writes through the second member until the first member is no longer the leader.
 async fn wait_for_new_leader(cluster: &Cluster) {

@@ -22,8 +22,8 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use tempfile::TempDir;
 
-use crate::clients::Clients as _;
-use crate::members::retry_etcdctl;
+use crate::cluster::clients::Clients as _;
+use crate::cluster::members::retry_etcdctl;
 
 /// Number of messages sent to each member.
 const MESSAGES: usize = 400;
@@ -393,8 +393,11 @@ async fn member_rejects_peer_requests_with_its_own_id() {
         .status()
         .await
         .unwrap();
-    let request =
-        crate::tls::as_member(stream::empty::<ForwardRequest>(), &status, status.member_id);
+    let request = crate::cluster::tls::as_member(
+        stream::empty::<ForwardRequest>(),
+        &status,
+        status.member_id,
+    );
     let channel = holdfast_testkit::raw::connect(peer)
         .await
         .unwrap()

@@ -17,8 +17,8 @@ use holdfast_testkit::{
 };
 use tempfile::TempDir;
 
-use crate::clients::Clients as _;
-use crate::upgrade::NEXT_VERSION;
+use crate::cluster::clients::Clients as _;
+use crate::cluster::upgrade::NEXT_VERSION;
 
 #[tokio::test]
 async fn a_write_at_any_member_can_be_read_at_every_member() {

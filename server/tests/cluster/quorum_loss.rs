@@ -4,7 +4,7 @@ use std::process::Command;
 
 use holdfast_testkit::{Cluster, check, etcdctl, eventually, http};
 
-use crate::clients::Clients as _;
+use crate::cluster::clients::Clients as _;
 
 /// Returns the per-peer values of a metric.
 fn peer_metric(endpoint: &str, name: &str) -> Vec<f64> {

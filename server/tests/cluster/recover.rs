@@ -168,7 +168,7 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     std::fs::remove_dir_all(cluster.path(returning)).unwrap();
     let peer = &cluster.peers[returning];
     let url = format!("--peer-urls={peer}");
-    crate::members::retry_etcdctl(
+    crate::cluster::members::retry_etcdctl(
         &survivor_node.endpoint,
         &["member", "add", NAMES[returning], &url],
     );

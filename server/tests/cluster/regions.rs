@@ -3,7 +3,7 @@
 use holdfast_testkit::delay::Delays;
 use holdfast_testkit::{Cluster, free_port};
 
-use crate::clients::Clients as _;
+use crate::cluster::clients::Clients as _;
 
 #[tokio::test]
 async fn followers_forward_writes_when_connecting_takes_over_half_a_second() {

@@ -14,8 +14,8 @@ use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::{Cluster, NAMES, Node, check, eventually, eventually_async};
 use tonic::transport::Channel;
 
-use crate::clients::Clients as _;
-use crate::members::retry_etcdctl;
+use crate::cluster::clients::Clients as _;
+use crate::cluster::members::retry_etcdctl;
 
 /// Returns a member's peer TLS flags. Its certificate is `<name>.crt`.
 fn flags(ca: &CertificateAuthority, name: &str) -> Vec<String> {

@@ -15,8 +15,8 @@ use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 
-use crate::clients::Clients as _;
-use crate::members::retry_etcdctl;
+use crate::cluster::clients::Clients as _;
+use crate::cluster::members::retry_etcdctl;
 
 /// The command prefix that runs the binary as the next version.
 pub(crate) const NEXT_VERSION: &[&str] = &["env", "HOLDFAST_NEXT_VERSION=1"];

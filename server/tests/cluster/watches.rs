@@ -6,7 +6,7 @@ use holdfast_testkit::raw::{Client, Keys, Stream, StreamError};
 use holdfast_testkit::{Cluster, Signal, TIMEOUT, eventually_async};
 use tonic::Code;
 
-use crate::clients::Clients as _;
+use crate::cluster::clients::Clients as _;
 
 async fn clients(cluster: &Cluster) -> Vec<Client> {
     let mut clients = Vec::new();

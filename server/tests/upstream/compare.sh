@@ -12,5 +12,5 @@ export ANSWERS=$PWD/target/cel.json.gz
 .ci/tools.sh go
 CGO_ENABLED=0 go -C server/tests/upstream run -trimpath ./cel "$cel/input.yaml" "${SEED:-1}" 12000 >target/cel.json
 gzip <target/cel.json >"$ANSWERS"
-cargo test --workspace --locked --test cel
-CASES=ownership: cargo test --workspace --locked --test api -- --ignored --nocapture --test-threads=1 kube_apiserver
+cargo test --locked --features integration --test cel
+CASES=ownership: cargo test --locked --features integration --test server -- --ignored --nocapture --test-threads=1 api::differential:: api::kubectl::

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{RBAC, binding, events_until, flag};
-use crate::harness::{Api, CONFIG_MAPS, config_map};
-use crate::http_client::{MERGE, delete, get, patch, post};
+use crate::api::harness::{Api, CONFIG_MAPS, config_map};
+use crate::api::http_client::{MERGE, delete, get, patch, post};
 
 const POLICY: &str = r#"
 apiVersion: audit.k8s.io/v1

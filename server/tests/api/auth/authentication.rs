@@ -12,9 +12,9 @@ use super::{
     SERVICE_ACCOUNTS, Signer, claims_of, encode_segment, events_until, flag, now, send,
     username_in, whoami,
 };
-use crate::harness::{Api, PODS, pod};
-use crate::http_client::{MERGE, delete, get, patch};
-use crate::tls_proxy;
+use crate::api::harness::{Api, PODS, pod};
+use crate::api::http_client::{MERGE, delete, get, patch};
+use crate::api::tls_proxy;
 
 const ROBOT: Option<&str> = Some("system:serviceaccount:default:robot");
 

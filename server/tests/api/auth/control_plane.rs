@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{RBAC, binding, events_until, send, username_in, whoami};
-use crate::differential::upstream::Component;
-use crate::harness::{Api, NAMESPACES, deployment};
-use crate::http_client::{MERGE, delete, get, patch, post};
-use crate::tls_proxy;
+use crate::api::differential::upstream::Component;
+use crate::api::harness::{Api, NAMESPACES, deployment};
+use crate::api::http_client::{MERGE, delete, get, patch, post};
+use crate::api::tls_proxy;
 
 const BOOTSTRAP_TOKEN: &str = "abcdef.0123456789abcdef";
 const CSRS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";

@@ -7,8 +7,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{RBAC, binding};
-use crate::harness::{Api, PODS, pod};
-use crate::http_client::{get, post};
+use crate::api::harness::{Api, PODS, pod};
+use crate::api::http_client::{get, post};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
@@ -249,13 +249,13 @@ fn builtin_controllers_pause_while_a_controller_manager_holds_its_lease() {
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     api.create(path, &crd);
-    api.send(&crate::http_client::delete(format!(
+    api.send(&crate::api::http_client::delete(format!(
         "{path}/as.example.com"
     )))
     .ok(200);
     api.wait_until_gone(&format!("{path}/as.example.com"));
     api.read(&format!("{SECRETS}/orphan"));
-    api.send(&crate::http_client::delete(format!(
+    api.send(&crate::api::http_client::delete(format!(
         "{leases}/kube-controller-manager"
     )))
     .ok(200);
@@ -282,7 +282,7 @@ fn a_service_cidr_extends_the_range_of_cluster_ips() {
     );
     api.create(services, &service("10.1.0.9"));
     api.send(&post(services, &service("10.1.0.255"))).ok(422);
-    api.send(&crate::http_client::delete(
+    api.send(&crate::api::http_client::delete(
         "/apis/networking.k8s.io/v1/ipaddresses/10.1.0.9",
     ))
     .assert_error_contains(403, "Forbidden", "is the cluster IP of the Service");
@@ -316,10 +316,11 @@ fn the_serving_flags_of_kubeadm_work() {
     );
     let data = dir.path().join("data");
     let _node = Node::start_with(&data, &flags.split_whitespace().collect::<Vec<_>>());
-    let proxy = crate::tls_proxy::open(&format!("127.0.0.1:{port}"), dir.path(), Some("admin"));
+    let proxy =
+        crate::api::tls_proxy::open(&format!("127.0.0.1:{port}"), dir.path(), Some("admin"));
     let endpoints = get("/api/v1/namespaces/default/endpoints/kubernetes");
     holdfast_testkit::eventually("the advertised address", || {
-        crate::http_client::Connection::open(&proxy)
+        crate::api::http_client::Connection::open(&proxy)
             .unwrap()
             .call(&endpoints)
             .unwrap()

@@ -10,9 +10,9 @@ use tempfile::TempDir;
 
 use super::endpoints::run_etcdctl;
 use super::{RBAC, binding};
-use crate::cluster::Requests as _;
-use crate::harness::{Api, CONFIG_MAPS, config_map, etcdctl_flags};
-use crate::http_client::{Connection, get};
+use crate::api::cluster::Requests as _;
+use crate::api::harness::{Api, CONFIG_MAPS, config_map, etcdctl_flags};
+use crate::api::http_client::{Connection, get};
 
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const READ_SECRET: &str = "get /registry/secrets/default/s";
@@ -82,11 +82,11 @@ fn keys_written_by_kube_apiserver_do_not_enable_registry_protection() {
 
 #[test]
 fn member_with_the_api_disabled_still_protects_the_registry() {
-    let mut cluster = crate::cluster::start();
+    let mut cluster = crate::api::cluster::start();
     cluster
         .send_to_leader(
             0,
-            &crate::http_client::post(SECRETS, &json!({ "metadata": { "name": "s" } })),
+            &crate::api::http_client::post(SECRETS, &json!({ "metadata": { "name": "s" } })),
         )
         .ok(201);
     cluster.kill(2);
@@ -202,10 +202,10 @@ fn history_endpoint_does_not_bypass_etcd_roles() {
 
 #[test]
 fn a_member_without_a_leader_serves_no_secrets() {
-    let mut cluster = crate::cluster::start();
+    let mut cluster = crate::api::cluster::start();
     let secret = json!({ "metadata": { "name": "s" } });
     let created = cluster
-        .send_to_leader(0, &crate::http_client::post(SECRETS, &secret))
+        .send_to_leader(0, &crate::api::http_client::post(SECRETS, &secret))
         .ok(201);
     let version = created["metadata"]["resourceVersion"].as_str().unwrap();
     cluster.nodes.truncate(1);

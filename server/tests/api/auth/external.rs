@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{Signer, flag, now, whoami};
-use crate::harness::{Api, PODS};
-use crate::http_client::get;
-use crate::json_server::JsonServer;
+use crate::api::harness::{Api, PODS};
+use crate::api::http_client::get;
+use crate::api::json_server::JsonServer;
 
 /// Starts an OIDC issuer. Also returns the signer whose key it publishes.
 fn issuer() -> (JsonServer, Arc<Mutex<Signer>>) {

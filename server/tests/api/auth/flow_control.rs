@@ -10,8 +10,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 
 use super::{RBAC, binding};
-use crate::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
-use crate::http_client::{MERGE, Watch, get, patch, post};
+use crate::api::harness::{Api, CONFIG_MAPS, PODS, config_map, pod};
+use crate::api::http_client::{MERGE, Watch, get, patch, post};
 
 #[test]
 fn a_flood_fills_only_the_queue_of_its_own_user() {
@@ -62,7 +62,7 @@ fn others_do_not_wait_behind_requests_that_decode_a_large_object() {
         if is_revoked {
             api.create(PODS, &large);
             token = api.token("tenant", &json!({ "boundObjectRef": { "apiVersion": "v1", "kind": "Pod", "name": "large" } }));
-            api.send(&crate::http_client::delete(format!("{PODS}/large")))
+            api.send(&crate::api::http_client::delete(format!("{PODS}/large")))
                 .ok(200);
         }
         large["spec"]["containers"][0]["args"] = json!(vec![""; 400_000]);
@@ -102,7 +102,7 @@ fn a_user_who_reads_no_responses_gets_429() {
     for request in [
         get(format!("{CONFIG_MAPS}?watch=1")).bearer(&tenant),
         get(CONFIG_MAPS)
-            .accept(crate::http_client::PROTOBUF)
+            .accept(crate::api::http_client::PROTOBUF)
             .bearer(&tenant),
     ] {
         let mut stalled = Vec::new();
@@ -176,7 +176,7 @@ fn an_unread_collection_is_charged_for_all_that_it_buffers() {
     for request in [
         get(CONFIG_MAPS),
         get(format!("{CONFIG_MAPS}?watch=1&resourceVersion=0")),
-        crate::http_client::delete(format!("{CONFIG_MAPS}?dryRun=All")),
+        crate::api::http_client::delete(format!("{CONFIG_MAPS}?dryRun=All")),
     ] {
         let unread = Watch::open(&api.endpoint, &request.bearer(&tenant)).unwrap();
         assert_eq!(unread.status, 200);
@@ -224,7 +224,7 @@ fn a_flow_schema_assigns_requests_to_a_priority_level() {
     api.send(&list("secrets")).ok(200);
 
     let builtin = format!("{group}/flowschemas/catch-all");
-    api.send(&crate::http_client::delete(&builtin)).ok(200);
+    api.send(&crate::api::http_client::delete(&builtin)).ok(200);
     api.wait_for(&builtin);
 }
 

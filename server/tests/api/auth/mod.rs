@@ -19,8 +19,8 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::{Value, json};
 
-use crate::harness::Api;
-use crate::http_client::{Connection, Request, Response, post};
+use crate::api::harness::Api;
+use crate::api::http_client::{Connection, Request, Response, post};
 
 pub(crate) const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const SERVICE_ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";

@@ -4,12 +4,12 @@ use holdfast_testkit::{Signal, eventually};
 use serde_json::json;
 
 use super::{RBAC, SERVICE_ACCOUNTS, binding, send};
-use crate::harness::{Api, CONFIG_MAPS, NAMESPACES, config_map};
-use crate::http_client::{Connection, MERGE, Watch, delete, get, patch, post};
+use crate::api::harness::{Api, CONFIG_MAPS, NAMESPACES, config_map};
+use crate::api::http_client::{Connection, MERGE, Watch, delete, get, patch, post};
 
 #[test]
 fn lagging_member_honors_granted_and_revoked_permissions() {
-    let cluster = crate::cluster::start();
+    let cluster = crate::api::cluster::start();
     let leader = cluster.leader();
     let (leader_api, follower) = (&cluster.apis[leader], (leader + 1) % 3);
     let bindings = format!("{RBAC}/namespaces/default/rolebindings");

@@ -5,8 +5,8 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::{RBAC, binding, encode_segment, events_until, flag};
-use crate::harness::{Api, NAMESPACES};
-use crate::http_client::{JSON_PATCH, MERGE, delete, get, patch, post, post_raw};
+use crate::api::harness::{Api, NAMESPACES};
+use crate::api::http_client::{JSON_PATCH, MERGE, delete, get, patch, post, post_raw};
 
 const PASSWORD: &str = "c2VzYW1l";
 

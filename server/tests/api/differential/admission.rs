@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use super::upstream::Upstream;
 use super::{Runner, Step, assert_no_differences, difference, recorded, save_recording, step};
-use crate::admission::respond;
-use crate::harness::Api;
-use crate::json_server::JsonServer;
+use crate::api::admission::respond;
+use crate::api::harness::Api;
+use crate::api::json_server::JsonServer;
 
 const FILES: [&str; 3] = ["plugins", "webhooks", "policies"];
 

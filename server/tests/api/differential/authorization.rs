@@ -15,10 +15,10 @@ use tempfile::TempDir;
 
 use super::upstream::{Component, Upstream};
 use super::{assert_no_differences, difference, recorded, save_recording};
-use crate::auth::RBAC;
-use crate::harness::Api;
-use crate::http_client::{self, Connection, Request, Watch};
-use crate::tls_proxy;
+use crate::api::auth::RBAC;
+use crate::api::harness::Api;
+use crate::api::http_client::{self, Connection, Request, Watch};
+use crate::api::tls_proxy;
 
 /// Each token is also the name by which steps refer to its user.
 const TOKENS: &str = r#"nobody,system:serviceaccount:default:nobody,1,"system:serviceaccounts,system:serviceaccounts:default"

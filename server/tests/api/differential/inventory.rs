@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::upstream::Upstream;
 use super::{recorded, save_recording};
-use crate::http_client::{Connection, get};
+use crate::api::http_client::{Connection, get};
 
 const DOCUMENT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),

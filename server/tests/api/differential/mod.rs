@@ -24,8 +24,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use self::upstream::Upstream;
-use crate::harness::Api;
-use crate::http_client::{self, Connection, Request, Response};
+use crate::api::harness::Api;
+use crate::api::http_client::{self, Connection, Request, Response};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 
 use super::{CRDS, Scenario, Step, compare, replay, step};
-use crate::harness::Api;
+use crate::api::harness::Api;
 
 /// Returns a step that compares only the status code and the given response fields.
 fn partial_step(verb: &str, path: impl Into<String>, body: Value, fields: Vec<String>) -> Step {

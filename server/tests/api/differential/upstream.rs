@@ -11,8 +11,8 @@ use holdfast_testkit::upstream_etcd;
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::http_client::{Connection, get, post};
-use crate::tls_proxy;
+use crate::api::http_client::{Connection, get, post};
+use crate::api::tls_proxy;
 
 /// A running kube-apiserver. Killed on drop.
 pub(crate) struct Upstream {

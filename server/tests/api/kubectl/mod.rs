@@ -137,7 +137,7 @@ fn kubectl_works_through_a_follower_of_three() {
 #[test]
 #[ignore = "needs kube-apiserver: make compare-api"]
 fn selected_cases_pass_on_kube_apiserver() {
-    let mut upstream = crate::differential::upstream::Upstream::start();
+    let mut upstream = crate::api::differential::upstream::Upstream::start();
     run_cases(
         &Target {
             api: std::mem::take(&mut upstream.endpoint),

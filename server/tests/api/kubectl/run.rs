@@ -148,7 +148,7 @@ impl Run<'_> {
         let mut command = if is_etcdctl {
             words.remove(0);
             let mut command = Command::new(holdfast_testkit::tool("etcdctl"));
-            command.args(crate::harness::etcdctl_flags(
+            command.args(crate::api::harness::etcdctl_flags(
                 &self.target.etcd,
                 &self.target.pki,
             ));

@@ -184,7 +184,7 @@ fn ui_shows_members_resources_changes_and_object_history() {
 #[test]
 #[ignore = "make test-long PARTS=browser"]
 fn ui_shows_all_members_and_marks_unreachable_ones() {
-    let mut cluster = crate::cluster::start();
+    let mut cluster = crate::api::cluster::start();
     let names = holdfast_testkit::NAMES;
     let apis: Vec<_> = cluster.apis.iter().cloned().map(Api).collect();
     // Leadership may change during the test, so it does not assume which member leads.

@@ -13,7 +13,7 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_proto::etcd::mvccpb::KeyValue;
 use tonic::Code;
 
-use crate::differential::command::{Command, RangeStreamResult, Response};
+use crate::etcd::differential::command::{Command, RangeStreamResult, Response};
 
 /// An intentional difference from etcd.
 pub(crate) struct Exception {

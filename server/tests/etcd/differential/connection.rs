@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
-use crate::differential::command::{Command, RangeStreamResult, Response, WatchResult};
+use crate::etcd::differential::command::{Command, RangeStreamResult, Response, WatchResult};
 
 /// How long a watcher may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::differential::command::{Command, Response};
+use crate::etcd::differential::command::{Command, Response};
 
 /// Each key is a prefix plus a suffix. Some keys are binary, some are prefixes of others, and some have no successor.
 const PREFIXES: [&[u8]; 8] = [

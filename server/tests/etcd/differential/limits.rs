@@ -16,10 +16,10 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::metadata::{AsciiMetadataKey, AsciiMetadataValue};
 use tonic::{Code, Request, Status};
 
-use crate::differential::command::{Command, Response};
-use crate::differential::compare::{Verdict, compare};
-use crate::differential::connection::Connection;
-use crate::differential::servers::Servers;
+use crate::etcd::differential::command::{Command, Response};
+use crate::etcd::differential::compare::{Verdict, compare};
+use crate::etcd::differential::connection::Connection;
+use crate::etcd::differential::servers::Servers;
 
 fn op(request: TxnOp) -> RequestOp {
     RequestOp {

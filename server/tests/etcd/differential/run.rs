@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use holdfast_testkit::from_env;
 use tokio::runtime::Builder;
 
-use crate::differential::command::{Command, Response};
-use crate::differential::compare::{Verdict, compare, matches_reference, reference_command};
-use crate::differential::connection::Connection;
-use crate::differential::generate::Generator;
-use crate::differential::servers::Servers;
+use crate::etcd::differential::command::{Command, Response};
+use crate::etcd::differential::compare::{Verdict, compare, matches_reference, reference_command};
+use crate::etcd::differential::connection::Connection;
+use crate::etcd::differential::generate::Generator;
+use crate::etcd::differential::servers::Servers;
 
 /// Number of commands sent to one pair of servers before it is replaced.
 const EPISODE_LENGTH: usize = 5_000;

@@ -12,10 +12,10 @@ use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use tonic::Code;
 
-use crate::differential::command::{Command, Response, WatchResult};
-use crate::differential::compare::{Verdict, compare};
-use crate::differential::connection::Connection;
-use crate::differential::servers::Servers;
+use crate::etcd::differential::command::{Command, Response, WatchResult};
+use crate::etcd::differential::compare::{Verdict, compare};
+use crate::etcd::differential::connection::Connection;
+use crate::etcd::differential::servers::Servers;
 
 struct ServerPair {
     etcd: Connection,

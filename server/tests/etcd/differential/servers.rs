@@ -8,7 +8,7 @@ use holdfast_testkit::upstream_etcd::peer_url;
 use rustix::fs::statvfs;
 use tempfile::TempDir;
 
-use crate::differential::connection::Connection;
+use crate::etcd::differential::connection::Connection;
 
 /// The free space needed for four pairs. Holdfast rejects writes well before a disk is full.
 const MIN_FREE_SPACE: u64 = 8 << 30;

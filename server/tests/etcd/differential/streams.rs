@@ -20,11 +20,11 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Request, Streaming};
 
-use crate::differential::command::Command;
-use crate::differential::connection::{Connection, Outgoing};
-use crate::differential::generate::Generator;
-use crate::differential::run::runtime;
-use crate::differential::servers::Servers;
+use crate::etcd::differential::command::Command;
+use crate::etcd::differential::connection::{Connection, Outgoing};
+use crate::etcd::differential::generate::Generator;
+use crate::etcd::differential::run::runtime;
+use crate::etcd::differential::servers::Servers;
 
 /// How long a server may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);

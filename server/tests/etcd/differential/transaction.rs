@@ -8,7 +8,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 use rand::Rng;
 
-use crate::differential::generate::Generator;
+use crate::etcd::differential::generate::Generator;
 
 /// Options for generating one transaction.
 struct Plan {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use crate::disk::template::{Outcome, Template, file_name, files, flip, outcome};
+use crate::faults::disk::template::{Outcome, Template, file_name, files, flip, outcome};
 
 /// Classifies a file, for sampling and statistics.
 fn kind(file: &Path) -> &'static str {

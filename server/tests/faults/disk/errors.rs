@@ -7,7 +7,7 @@ use holdfast_testkit::Node;
 use holdfast_testkit::fault::Fault;
 use holdfast_testkit::raw::{Client, Options};
 
-use crate::disk::template::{
+use crate::faults::disk::template::{
     ADVICE, FLAGS, Outcome, Template, connect, file_name, files_matching, outcome,
 };
 

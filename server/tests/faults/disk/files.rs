@@ -4,7 +4,7 @@ use std::fs;
 
 use holdfast_testkit::Node;
 
-use crate::disk::template::{
+use crate::faults::disk::template::{
     FLAGS, Outcome, Template, connect, copy_dir, file_name, files, files_matching, outcome,
     read_all,
 };

@@ -6,7 +6,7 @@ use holdfast_testkit::Node;
 use holdfast_testkit::raw::{Client, Options};
 use serde_json::Value;
 
-use crate::disk::template::{FLAGS, Template, connect, read_all};
+use crate::faults::disk::template::{FLAGS, Template, connect, read_all};
 
 /// Starts a node that must fail to start, and returns its error.
 fn startup_error(wrapper: &[&str], data: &std::path::Path) -> String {

@@ -6,7 +6,7 @@ use std::path::Path;
 use holdfast_testkit::Node;
 use serde_json::Value;
 
-use crate::disk::template::{Outcome, Template, file_name, files_matching, flip, outcome};
+use crate::faults::disk::template::{Outcome, Template, file_name, files_matching, flip, outcome};
 
 /// Waits for a node to stop on a fatal error, and returns the reason.
 fn stop_reason(node: Node) -> String {

@@ -12,7 +12,7 @@ use holdfast_testkit::Node;
 use holdfast_testkit::raw::{Client, Keys};
 use serde_json::Value;
 
-use crate::corruption::wait_for_sync_mark;
+use crate::faults::corruption::wait_for_sync_mark;
 
 /// The minimum memory budget, so that values are read from disk, and no background scrub.
 pub(crate) const FLAGS: [&str; 4] = ["--memory-budget", "64MiB", "--scrub-rate", "0"];

@@ -21,8 +21,8 @@ use self::outcome::{Outcome, normalized_object};
 use super::inventory::CONNECTIONS;
 use super::upstream::Upstream;
 use super::{recorded, save_recording};
-use crate::harness::Api;
-use crate::http_client::{Connection, Response, get, post, put};
+use crate::api::harness::Api;
+use crate::api::http_client::{Connection, Response, get, post, put};
 
 /// In this order, because a LimitRange or a quota affects the objects after it.
 const FILES: [&str; 7] = [
@@ -282,7 +282,7 @@ impl Session<'_> {
     }
 }
 
-type Method = fn(String, &Value) -> crate::http_client::Request;
+type Method = fn(String, &Value) -> crate::api::http_client::Request;
 
 fn outcomes_of(endpoint: &str, settle_time: Duration) -> Outcomes {
     let definitions = cases::definitions();

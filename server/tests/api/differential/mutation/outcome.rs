@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::http_client::Response;
+use crate::api::http_client::Response;
 
 /// Fields that a server allocates, or takes from its clock. Only their presence is compared.
 const VOLATILE: [&str; 11] = [

@@ -1,7 +1,5 @@
 //! Tests of the command line: flags, messages and exit codes.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 mod dev;
 mod drop_in;
 mod envtest;

@@ -1,7 +1,5 @@
 //! Multi-process cluster tests: elections, lost and stale data directories, forged messages, upgrades and recovery.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 mod auth;
 mod clients;
 mod data_dirs;

@@ -1,7 +1,5 @@
 //! Tests of the etcd API. Responses, error messages and streams must match the real etcd.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 mod auth;
 mod compaction;
 mod differential;
@@ -21,6 +19,3 @@ mod snapshot;
 mod tls;
 mod unread_responses;
 mod wire;
-
-// The randomized tests allocate heavily.
-use mimalloc as _;

@@ -1,6 +1,5 @@
 //! Runs the benchmarks against existing Holdfast and etcd servers, and checks their output, verification and cleanup.
 //! The tests check counts and outcomes, never timing or memory.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::process::{Command, Output, Stdio};
 

@@ -1,5 +1,4 @@
 //! Short runs of the subcommands against Holdfast. They check counts and outcomes, never timing or memory.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Command, Output, Stdio};

@@ -1,7 +1,5 @@
 //! Tests of the Kubernetes API over HTTP. Clients must get the same responses as from kube-apiserver.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 mod admission;
 mod aggregation;
 mod amplification;

@@ -1,8 +1,6 @@
 //! Single-node tests with a full, corrupted or slow disk. The node never returns wrong data, and its errors are
 //! actionable.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
-
 mod corruption;
 mod disk;
 mod disk_full;
