@@ -23,6 +23,7 @@ const USAGE: &str = "\
 usage: jepsen run    [--workload W] [--faults A,B,..|all|none] [--seconds N] [options]    one run
        jepsen suite  [--minutes M] [--faults A,B,..] [options]       every workload and fault
        jepsen robustness [--minutes M] [--faults A,B,..] [options]   traffic and checkers of etcd's robustness suite
+       jepsen demo   [--binary PATH] [--out DIR]   partition a cluster and tell what happens; needs no root
        jepsen replay RUN [--out DIR]        repeat a run with the same seed and options
        jepsen check  RUN_OR_SUITE ..        recheck stored histories and rewrite their reports
        jepsen report RUN_OR_SUITE .. [--out FILE]   write an index that compares runs and systems
@@ -195,6 +196,10 @@ pub fn main(mut arguments: Vec<String>) -> ExitCode {
         "run" => run_one(&args),
         "suite" => run_suite(&args),
         "robustness" => run_robustness(&args),
+        "demo" => {
+            let out = Path::new(args.value("out").unwrap_or("target/jepsen"));
+            super::demo(args.binary(), &out.join("split-brain.svg")).map(|()| true)
+        }
         "replay" => replay(&args),
         "check" => check(&args),
         "report" => report(&args),

@@ -48,6 +48,7 @@ pub(crate) struct Connection {
     endpoint: String,
     timeout: Duration,
     client: Option<Client>,
+    rejection: Option<&'static str>,
 }
 
 impl Connection {
@@ -56,7 +57,14 @@ impl Connection {
             endpoint,
             timeout,
             client: None,
+            rejection: None,
         }
+    }
+
+    /// Counts one more error message as a definite failure, for a server that promises more than etcd.
+    pub(crate) fn rejected_with(mut self, message: &'static str) -> Connection {
+        self.rejection = Some(message);
+        self
     }
 
     /// Returns the client, connecting first if necessary.
@@ -86,6 +94,16 @@ impl Connection {
         let timeout = self.timeout;
         let client = self.client().await?;
         match tokio::time::timeout(timeout, send(&client, op)).await {
+            Ok(Err(failure))
+                if self
+                    .rejection
+                    .is_some_and(|message| failure.error.ends_with(message)) =>
+            {
+                Err(Failure {
+                    outcome: Outcome::Failed,
+                    ..failure
+                })
+            }
             Ok(response) => response,
             Err(_) => Err(Failure {
                 outcome: Outcome::Indeterminate,

@@ -78,7 +78,7 @@ impl Status {
 }
 
 /// An injected fault and its evidence.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fault {
     pub(crate) kind: String,
     /// The affected members.

@@ -9,13 +9,15 @@
 //! - `nemesis`: fault injection;
 //! - `history`, `model`: the recorded history and the sequential specification;
 //! - `checker`: our checkers; `robustness`: those of etcd's robustness suite;
-//! - `report`, `suite`, `cli`: HTML reports, suites of runs, and the command line.
+//! - `report`, `suite`, `cli`: HTML reports, suites of runs, and the command line;
+//! - [`demo()`]: a narrated partition.
 
 mod checker;
 pub mod cli;
 mod config;
 mod connection;
 mod convergence;
+mod demo;
 mod final_state;
 mod history;
 mod leases;
@@ -37,4 +39,5 @@ mod world;
 
 pub use checker::{Gap, Stats, Verdict, Violation};
 pub use config::RunConfig;
+pub use demo::demo;
 pub use run::{recheck, run};

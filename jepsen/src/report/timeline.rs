@@ -1,10 +1,11 @@
-//! The SVG timeline of a run: faults, leaders, and each member's throughput and latency.
+//! The SVG timeline of a run: faults, and each member's role, throughput and latency.
 
 use std::fmt::Write as _;
 
-use super::escape;
+use super::{THEME, escape};
 use crate::config::RunConfig;
-use crate::history::{History, Outcome};
+use crate::history::{History, Outcome, Status};
+use crate::model::Op;
 use crate::node::{name, names};
 
 const WIDTH: f64 = 1200.0;
@@ -14,9 +15,11 @@ const FAULT_ROWS: usize = 3;
 const ROW: f64 = 20.0;
 /// The width reserved for the label of a fault.
 const FAULT_LABEL_WIDTH: f64 = 160.0;
-const LEADER: f64 = 26.0;
-/// The minimum width of a leader bar that gets a label.
-const MIN_LABELED_WIDTH: f64 = 56.0;
+const ROLE: f64 = 20.0;
+/// A member that reports no status for this long has no role in the picture.
+const MAX_STATUS_GAP_NS: u64 = 1_000_000_000;
+/// The minimum width of a role that gets a label.
+const MIN_LABELED_WIDTH: f64 = 110.0;
 const COUNTS: f64 = 56.0;
 const LATENCY: f64 = 44.0;
 const GAP: f64 = 16.0;
@@ -37,6 +40,17 @@ struct Scale {
 }
 
 impl Scale {
+    fn of(history: &History) -> Self {
+        let last = history
+            .operations
+            .iter()
+            .map(|operation| operation.returned)
+            .max();
+        Self {
+            seconds: seconds(last.unwrap_or(0)).max(1.0),
+        }
+    }
+
     fn x(&self, nanoseconds: u64) -> f64 {
         LEFT + (seconds(nanoseconds) / self.seconds).min(1.0) * (WIDTH - LEFT - RIGHT)
     }
@@ -53,17 +67,9 @@ fn float(count: usize) -> f64 {
 }
 
 pub(super) fn draw(config: &RunConfig, history: &History) -> String {
-    let last = history
-        .operations
-        .iter()
-        .map(|operation| operation.returned)
-        .max()
-        .unwrap_or(1);
-    let scale = Scale {
-        seconds: seconds(last).max(1.0),
-    };
-    let top_of_nodes = ROW * float(FAULT_ROWS) + LEADER + 2.0 * GAP;
-    let node_height = COUNTS + LATENCY + GAP + 6.0;
+    let scale = Scale::of(history);
+    let top_of_nodes = ROW * float(FAULT_ROWS) + GAP;
+    let node_height = ROLE + COUNTS + LATENCY + GAP + 6.0;
     let nodes = history
         .operations
         .iter()
@@ -77,13 +83,59 @@ pub(super) fn draw(config: &RunConfig, history: &History) -> String {
     );
     grid(&mut svg, &scale, height - 20.0);
     faults(&mut svg, &scale, history, height - 20.0);
-    leaders(&mut svg, &scale, history, ROW * float(FAULT_ROWS) + GAP);
     for node in 0..nodes {
         let top = top_of_nodes + node_height * float(node);
-        member(&mut svg, &scale, history, node, top);
+        let bins = bins(&scale, history, node);
+        roles(&mut svg, &scale, history, node, top);
+        outcomes(&mut svg, &scale, &bins, top + ROLE);
+        latencies(&mut svg, &bins, node, top + ROLE + COUNTS + 6.0 + LATENCY);
     }
     svg.push_str("</svg>\n");
     svg
+}
+
+/// Draws a standalone picture of three members, with the outcome of each put at the time when it was sent.
+pub(crate) fn figure(history: &History) -> String {
+    let mut history = history.clone();
+    history.operations.retain_mut(|operation| {
+        operation.returned = operation.invoke;
+        matches!(operation.op, Op::Put { .. })
+    });
+    let scale = Scale::of(&history);
+    let top = |node| ROW + GAP + (ROLE + COUNTS + GAP) * float(node);
+    let mut svg = format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"-12 -12 {} {}\" style=\"background:var(--bg)\">\n\
+         <style>{THEME}svg text{{font-size:15px}}</style>\n",
+        WIDTH + 24.0,
+        top(3) + 68.0
+    );
+    grid(&mut svg, &scale, top(3));
+    faults(&mut svg, &scale, &history, top(3));
+    for node in 0..3 {
+        roles(&mut svg, &scale, &history, node, top(node));
+        outcomes(
+            &mut svg,
+            &scale,
+            &bins(&scale, &history, node),
+            top(node) + ROLE,
+        );
+    }
+    let _ = write!(
+        svg,
+        "<text class=\"strong\" x=\"{LEFT}\" y=\"{}\">Writes sent to each member:",
+        top(3) + 44.0
+    );
+    for (color, label) in [
+        ("ok", "acknowledged"),
+        ("failed", "refused"),
+        ("indeterminate", "error with an unknown outcome"),
+    ] {
+        let _ = write!(
+            svg,
+            "<tspan dx=\"20\" fill=\"var(--{color})\">■</tspan> {label}"
+        );
+    }
+    svg + "</text>\n</svg>\n"
 }
 
 fn grid(svg: &mut String, scale: &Scale, bottom: f64) {
@@ -128,50 +180,47 @@ fn faults(svg: &mut String, scale: &Scale, history: &History, bottom: f64) {
              <rect x=\"{from:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"4\" rx=\"2\" fill=\"{color}\"/>\
              <text class=\"strong\" x=\"{at:.1}\" y=\"{:.1}\" text-anchor=\"{anchor}\">{}</text></g>",
             escape(&fault.evidence),
-            y + 15.0,
+            y + 17.0,
             escape(&label)
         );
     }
 }
 
-/// Draws which member claimed leadership in which term.
-fn leaders(svg: &mut String, scale: &Scale, history: &History, top: f64) {
-    let _ = write!(svg, "<text x=\"0\" y=\"{:.0}\">leader</text>", top + 17.0);
-    let mut leaderships: Vec<(u64, usize, u64, u64)> = Vec::new();
-    for status in history.statuses.iter().filter(|status| status.leads()) {
-        match leaderships
-            .iter_mut()
-            .find(|(term, node, _, _)| (*term, *node) == (status.term, status.node))
-        {
-            Some(leadership) => leadership.3 = status.time,
-            None => leaderships.push((status.term, status.node, status.time, status.time)),
-        }
-    }
-    for (number, (term, node, from, to)) in leaderships.iter().enumerate() {
-        let (x, end) = (scale.x(*from), scale.x(*to));
-        let width = (end - x).max(3.0);
-        // A deposed leader that is unaware of it overlaps with its successor.
-        let y = top + if number % 2 == 0 { 0.0 } else { LEADER / 2.0 };
-        let text = format!("{} term {term}", name(*node));
-        let label = if width > MIN_LABELED_WIDTH {
-            let (x, y) = (x + 4.0, y + 9.5);
-            format!("<text class=\"on\" x=\"{x:.1}\" y=\"{y:.1}\">{text}</text>")
-        } else {
-            String::new()
-        };
+/// Draws the name of a member, and the role that it reported over time.
+fn roles(svg: &mut String, scale: &Scale, history: &History, node: usize, top: f64) {
+    let baseline = top + ROLE - 5.0;
+    let _ = write!(
+        svg,
+        "<text class=\"strong\" x=\"0\" y=\"{baseline:.0}\" style=\"font-weight:600\">{}</text>",
+        name(node)
+    );
+    let role = |status: &Status| match status.leader {
+        0 => ("no leader".to_owned(), "dim", "on"),
+        _ if status.leads() => (format!("leader, term {}", status.term), "n1", "on"),
+        _ => ("follower".to_owned(), "line", "strong"),
+    };
+    let statuses: Vec<_> = history
+        .statuses
+        .iter()
+        .filter(|status| status.node == node)
+        .collect();
+    for period in
+        statuses.chunk_by(|a, b| role(a) == role(b) && b.time < a.time + MAX_STATUS_GAP_NS)
+    {
+        let ((text, color, class), x) = (role(period[0]), scale.x(period[0].time));
+        let width = (scale.x(period[period.len() - 1].time) - x).max(3.0);
         let _ = writeln!(
             svg,
-            "<g><title>{text}</title><rect x=\"{x:.1}\" y=\"{y:.1}\" width=\"{width:.1}\" height=\"{:.1}\" rx=\"2\" \
-             fill=\"var(--n{})\"/>{label}</g>",
-            LEADER / 2.0 - 1.0,
-            node % 5 + 1,
+            "<g><title>{text}</title><rect x=\"{x:.1}\" y=\"{top:.1}\" width=\"{width:.1}\" height=\"{ROLE}\" rx=\"2\" \
+             fill=\"var(--{color})\"/><text class=\"{class}\" x=\"{:.1}\" y=\"{baseline:.0}\">{}</text></g>",
+            x + 6.0,
+            if width > MIN_LABELED_WIDTH { &text } else { "" },
         );
     }
 }
 
-fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: f64) {
-    let bins = bins(scale, history, node);
-    let (count_base, latency_base) = (top + COUNTS, top + COUNTS + 6.0 + LATENCY);
+/// Draws the number of operations by outcome.
+fn outcomes(svg: &mut String, scale: &Scale, bins: &[Bin], top: f64) {
     let max_count = bins
         .iter()
         .map(|bin| bin.ok + bin.failed + bin.indeterminate)
@@ -179,33 +228,15 @@ fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: 
         .unwrap_or(0)
         .max(1);
     let step = (WIDTH - LEFT - RIGHT) / float(bins.len());
+    let rate = f64::from(max_count) / (scale.seconds / float(bins.len()));
     let _ = writeln!(
         svg,
-        "<text x=\"0\" y=\"{:.0}\" style=\"fill:var(--n{});font-weight:600\">{}</text>\
-         <text x=\"0\" y=\"{:.0}\">{:.0}/s</text><text x=\"0\" y=\"{:.0}\">latency</text>\
-         <text x=\"{:.0}\" y=\"{:.0}\" text-anchor=\"end\">10 s</text><text x=\"{:.0}\" y=\"{latency_base:.0}\" text-anchor=\"end\">1 ms</text>",
-        top + 12.0,
-        node % 5 + 1,
-        name(node),
-        top + 26.0,
-        f64::from(max_count) / (scale.seconds / float(bins.len())),
-        latency_base - LATENCY / 2.0 + 4.0,
-        LEFT - 4.0,
-        latency_base - LATENCY + 8.0,
-        LEFT - 4.0,
+        "<text x=\"0\" y=\"{:.0}\">{rate:.0}/s</text>",
+        top + 16.0
     );
-    for y in [count_base, latency_base] {
-        let _ = write!(
-            svg,
-            "<line x1=\"{LEFT}\" y1=\"{y:.1}\" x2=\"{:.0}\" y2=\"{y:.1}\" stroke=\"var(--line)\"/>",
-            WIDTH - RIGHT
-        );
-    }
-    let (mut middle, mut slowest) = (String::new(), String::new());
-    let mut is_down = false;
     for (number, bin) in bins.iter().enumerate() {
         let x = LEFT + step * float(number);
-        let mut y = count_base;
+        let mut y = top + COUNTS;
         for (count, color) in [
             (bin.ok, "ok"),
             (bin.failed, "failed"),
@@ -221,6 +252,26 @@ fn member(svg: &mut String, scale: &Scale, history: &History, node: usize, top: 
                 );
             }
         }
+    }
+}
+
+/// Draws the median and the maximum latency.
+fn latencies(svg: &mut String, bins: &[Bin], node: usize, latency_base: f64) {
+    for (label, height) in [
+        ("10 s", LATENCY - 8.0),
+        ("latency", LATENCY / 2.0 - 4.0),
+        ("1 ms", 0.0),
+    ] {
+        let _ = write!(
+            svg,
+            "<text x=\"0\" y=\"{:.0}\">{label}</text>",
+            latency_base - height
+        );
+    }
+    let step = (WIDTH - LEFT - RIGHT) / float(bins.len());
+    let (mut middle, mut slowest, mut is_down) = (String::new(), String::new(), false);
+    for (number, bin) in bins.iter().enumerate() {
+        let x = LEFT + step * float(number);
         let mut latencies = bin.latencies_ms.clone();
         latencies.sort_by(f64::total_cmp);
         if let Some(&worst) = latencies.last() {

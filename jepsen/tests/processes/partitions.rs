@@ -1,4 +1,4 @@
-//! A partially partitioned leader is replaced, so that writes through the other members continue.
+//! A partitioned leader is replaced, so that writes through the other members continue.
 
 use holdfast_jepsen::RunConfig;
 
@@ -15,6 +15,20 @@ fn survives(fault: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     run_expecting_pass(&config).map(drop)
+}
+
+#[test]
+fn every_claim_of_the_demo_holds() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    holdfast_jepsen::demo(
+        &holdfast_testkit::holdfast(),
+        &dir.path().join("timeline.svg"),
+    )
+}
+
+#[test]
+fn an_isolated_leader_serves_nothing_and_is_replaced_as_root() -> anyhow::Result<()> {
+    survives("part-leader")
 }
 
 #[test]
