@@ -7,7 +7,7 @@ use holdfast_testkit::delay::Delays;
 use serde::{Deserialize, Serialize};
 
 use super::members::version;
-use super::nemesis::{self, Testbed};
+use super::nemesis::Testbed;
 
 /// Everything needed to repeat a run. It is stored next to the history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -95,16 +95,6 @@ impl RunConfig {
         }
     }
 
-    /// Returns why a configured fault is unsupported on this machine, if one is. Unknown names fail the run instead.
-    #[must_use]
-    pub fn unsupported_reason(&self) -> Option<String> {
-        let testbed = self.testbed();
-        self.faults.iter().find_map(|name| {
-            let reason = testbed.missing_requirement(nemesis::find(name).ok()?)?;
-            Some(format!("{name} is unsupported here: {reason}"))
-        })
-    }
-
     /// Returns a title such as `mixed: part-leader`.
     #[must_use]
     pub fn title(&self) -> String {
@@ -140,20 +130,4 @@ fn is_holdfast(binary: &Path) -> bool {
 fn kernel() -> String {
     let release = std::fs::read_to_string("/proc/sys/kernel/osrelease");
     release.map_or("?".to_owned(), |release| release.trim().to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unknown_fault_is_not_reported_as_unsupported() -> anyhow::Result<()> {
-        let mut config = RunConfig::new(Path::new("/bin/true"), 1)?;
-        config.nodes = 1;
-        config.faults = vec!["no-such-fault".to_owned()];
-        assert_eq!(config.unsupported_reason(), None);
-        config.faults = vec!["part-leader".to_owned()];
-        assert!(config.unsupported_reason().is_some());
-        Ok(())
-    }
 }

@@ -73,7 +73,7 @@ pub(crate) fn suite(
     let kinds = testbed.parse(faults)?;
     for kind in nemesis::KINDS.iter().filter(|_| faults == "all") {
         if let Some(reason) = testbed.missing_requirement(kind) {
-            println!("skipped: {} ({reason})", kind.name);
+            println!("not applicable: {} ({reason})", kind.name);
         }
     }
     let items = plan(&kinds, minutes);

@@ -17,7 +17,7 @@ use holdfast_testkit::{from_env, seed, seeds};
 
 /// The default number of runs.
 const SEEDS: u64 = 20;
-/// With at least this many runs, every kind of fault must be covered.
+/// With at least this many runs, every kind of fault must occur often.
 const COVERAGE_SEEDS: u64 = 300;
 
 /// Totals over all runs.
@@ -99,8 +99,14 @@ fn run_seeds(test: &str, run: fn(Plan) -> Result<Report, Violation>) -> Total {
 #[test]
 fn cluster_invariants_hold_under_random_faults() {
     let total = run_seeds("cluster_invariants", run);
+    // Runs without faults prove nothing.
+    if total.runs >= SEEDS {
+        let missing = total.counters.iter().filter(|(name, count)| {
+            **count == 0 && **name != "torn tails" && !name.starts_with("members")
+        });
+        assert_eq!(missing.collect::<Vec<_>>(), []);
+    }
     if total.runs >= COVERAGE_SEEDS {
-        // Runs without faults prove nothing.
         for (name, count) in total.counters {
             let min = match name {
                 // Torn tails are rare, about twenty in total.

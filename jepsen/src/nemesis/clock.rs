@@ -24,12 +24,15 @@ pub(super) fn unsupported_reason(binary: &Path) -> Option<String> {
     if shell::run("cc --version").is_err() {
         return Some("install the package gcc".to_owned());
     }
+    (!is_dynamically_linked(binary))
+        .then(|| "the server is linked statically: no library can change its clock".to_owned())
+}
+
+pub(super) fn is_dynamically_linked(binary: &Path) -> bool {
     let bytes = fs::read(binary).unwrap_or_default();
     // A dynamically linked program names its linker near the start of the file.
     let head = &bytes[..bytes.len().min(4_096)];
-    let is_dynamic = head.windows(8).any(|word| word == b"ld-linux");
-    (!is_dynamic)
-        .then(|| "the server is linked statically: no library can change its clock".to_owned())
+    head.windows(8).any(|word| word == b"ld-linux")
 }
 
 fn file(dir: &Path) -> PathBuf {

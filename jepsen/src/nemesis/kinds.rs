@@ -299,7 +299,7 @@ pub(crate) const KINDS: &[Kind] = &[
 ];
 
 /// Looks up a kind of fault by name.
-pub(crate) fn find(wanted: &str) -> Result<&'static Kind, String> {
+fn find(wanted: &str) -> Result<&'static Kind, String> {
     let found = KINDS.iter().find(|kind| kind.name == wanted);
     found.ok_or_else(|| {
         let names: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
@@ -341,26 +341,39 @@ impl Testbed<'_> {
         })
     }
 
-    /// Parses a list such as `a,b,c`. `all` selects every supported kind except the negative controls.
+    /// Returns whether a kind of fault has a meaning for this server and these options, on any machine.
+    fn is_applicable(&self, kind: &Kind) -> bool {
+        kind.requires.iter().all(|need| match need {
+            Requirement::Peers => self.members > 1,
+            Requirement::Trace => !self.is_traced,
+            Requirement::Clock => clock::is_dynamically_linked(self.binary),
+            Requirement::Network | Requirement::Disk | Requirement::Spare => true,
+        })
+    }
+
+    /// Parses a list such as `a,b,c`. `all` selects every applicable kind except the negative controls. Fails if this
+    /// machine cannot inject one of them.
     pub(crate) fn parse(&self, list: &str) -> anyhow::Result<Vec<&'static Kind>> {
-        match list {
-            "none" | "" => return Ok(Vec::new()),
-            "all" => {
-                let is_available =
-                    |kind: &&Kind| !kind.is_control && self.missing_requirement(kind).is_none();
-                return Ok(KINDS.iter().filter(is_available).collect());
+        let kinds = match list {
+            "none" | "" => Vec::new(),
+            "all" => KINDS
+                .iter()
+                .filter(|kind| !kind.is_control && self.is_applicable(kind))
+                .collect(),
+            _ => list
+                .split(',')
+                .map(|name| find(name).map_err(|error| anyhow::anyhow!("{name}: {error}")))
+                .collect::<Result<_, _>>()?,
+        };
+        for kind in &kinds {
+            if let Some(reason) = self.missing_requirement(kind) {
+                anyhow::bail!(
+                    "{} is unsupported here: {reason}; select other faults with --faults",
+                    kind.name
+                );
             }
-            _ => {}
         }
-        list.split(',')
-            .map(|name| {
-                let kind = find(name).map_err(|error| anyhow::anyhow!("{name}: {error}"))?;
-                match self.missing_requirement(kind) {
-                    None => Ok(kind),
-                    Some(reason) => anyhow::bail!("{name} is unsupported here: {reason}"),
-                }
-            })
-            .collect()
+        Ok(kinds)
     }
 }
 
@@ -373,4 +386,21 @@ pub(crate) fn environment(kinds: &[&Kind], dir: &Path) -> anyhow::Result<Vec<(St
         return clock::environment(dir);
     }
     Ok(Vec::new())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_faults_cannot_be_selected_if_some_would_not_run() {
+        let testbed = Testbed {
+            binary: Path::new("/bin/true"),
+            members: 3,
+            has_network: false,
+            is_traced: false,
+        };
+        assert!(testbed.parse("all").is_err());
+        assert!(testbed.parse("kill-one").is_ok());
+    }
 }

@@ -22,7 +22,7 @@ use rand::seq::SliceRandom;
 use rand_chacha::ChaCha8Rng;
 
 use self::kinds::Action;
-pub(crate) use self::kinds::{KINDS, Kind, Requirement, Testbed, environment, find};
+pub(crate) use self::kinds::{KINDS, Kind, Requirement, Testbed, environment};
 use super::connection::Connection;
 use super::history::{Fault, Outcome};
 use super::members::Cluster;

@@ -24,15 +24,15 @@ fn run(command: &mut Command) -> Result<(), String> {
 }
 
 impl Disk {
-    /// Mounts an image of `bytes` bytes. If mounting is not permitted, prints the reason and returns `None`.
-    pub fn new(bytes: u64) -> Option<Self> {
+    /// Mounts an image of `bytes` bytes. This needs root.
+    pub fn new(bytes: u64) -> Self {
         let dir = tempfile::tempdir().expect("the directory is accessible");
         let mount = dir.path().join("disk");
         Self::create(dir, mount, bytes)
     }
 
     /// Like [`Self::new`], but mounts at `mount`, which must not exist yet.
-    pub fn at(mount: PathBuf, bytes: u64) -> Option<Self> {
+    pub fn at(mount: PathBuf, bytes: u64) -> Self {
         Self::create(
             tempfile::tempdir().expect("the directory is accessible"),
             mount,
@@ -40,7 +40,7 @@ impl Disk {
         )
     }
 
-    fn create(dir: tempfile::TempDir, mount: PathBuf, bytes: u64) -> Option<Self> {
+    fn create(dir: tempfile::TempDir, mount: PathBuf, bytes: u64) -> Self {
         let disk = Self { dir, mount };
         let image = disk.dir.path().join("image");
         let created = File::create(&image)
@@ -60,15 +60,8 @@ impl Disk {
                     .arg(&image)
                     .arg(disk.mount()))
             });
-        match mounted {
-            Ok(()) => Some(disk),
-            Err(reason) => {
-                crate::skip(&format!(
-                    "a full disk needs a loop mount of ext4 and root: {reason}"
-                ));
-                None
-            }
-        }
+        mounted.expect("a full disk needs a loop mount of ext4, and root");
+        disk
     }
 
     /// The mount point.

@@ -19,18 +19,9 @@ mod seeds;
 pub mod upstream_etcd;
 mod wait;
 
-use std::io::Write as _;
-
 pub use cluster::{Cluster, NAMES};
 pub use node::{Node, Signal};
 pub use ports::{free_base_port, free_port, free_ports};
 pub use programs::{etcdctl, holdfast, tool, tools, workspace_binary};
 pub use seeds::{each_seed, from_env, noise, seed, seeds};
 pub use wait::{Attempt, TIMEOUT, check, eventually, eventually_async, retry};
-
-/// Reports that a test is skipped on this machine. Panics in CI, where the message would go unnoticed.
-pub fn skip(reason: &str) {
-    assert!(std::env::var_os("CI").is_none(), "{reason}");
-    // The test harness captures `eprintln!` output of passing tests.
-    let _ = writeln!(std::io::stderr(), "SKIPPED: {reason}");
-}

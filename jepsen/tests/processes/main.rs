@@ -25,14 +25,6 @@ fn single_member(faults: &[&str], seed: u64) -> anyhow::Result<RunConfig> {
     Ok(config)
 }
 
-/// Returns whether to skip a test because its faults are unsupported on this machine.
-fn is_skipped(config: &RunConfig) -> bool {
-    let reason = config.unsupported_reason();
-    reason
-        .inspect(|reason| holdfast_testkit::skip(reason))
-        .is_some()
-}
-
 /// Executes a run that must pass. Returns its statistics and the first member's log.
 fn run_expecting_pass(config: &RunConfig) -> anyhow::Result<(Stats, String)> {
     let dir = tempfile::tempdir()?;

@@ -2,7 +2,7 @@
 
 use holdfast_jepsen::RunConfig;
 
-use crate::{is_skipped, run_expecting_pass};
+use crate::run_expecting_pass;
 
 fn survives(fault: &str) -> anyhow::Result<()> {
     let mut config = RunConfig::new(&holdfast_testkit::holdfast(), holdfast_testkit::seed())?;
@@ -11,9 +11,6 @@ fn survives(fault: &str) -> anyhow::Result<()> {
     config.rate = 100.0;
     // The machine may be busy with other tests.
     config.converge_ms = 30_000;
-    if is_skipped(&config) {
-        return Ok(());
-    }
     run_expecting_pass(&config).map(drop)
 }
 

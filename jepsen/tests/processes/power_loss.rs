@@ -8,7 +8,7 @@ use anyhow::ensure;
 use holdfast_jepsen::run;
 use holdfast_testkit::{from_env, seed, seeds};
 
-use super::{is_skipped, run_expecting_pass, single_member};
+use super::{run_expecting_pass, single_member};
 
 /// Four cuts that lose unsynced data, and one that flushes everything first.
 const ROUND: [&str; 5] = [
@@ -21,12 +21,9 @@ const ROUND: [&str; 5] = [
 const ROUNDS: u32 = 6;
 
 #[test]
-fn no_acknowledged_write_is_lost_by_a_power_loss() -> anyhow::Result<()> {
+fn no_acknowledged_write_is_lost_by_a_power_loss_as_root() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
         let mut config = single_member(&ROUND, seed)?;
-        if is_skipped(&config) {
-            return Ok(());
-        }
         config.rounds = ROUNDS;
         config.seconds = 10;
         // The minimum budget flushes the state every few MiB, so that cuts also hit flushes and compactions.
@@ -53,11 +50,8 @@ fn no_acknowledged_write_is_lost_by_a_power_loss() -> anyhow::Result<()> {
 
 /// Negative control: with fake syncs, the same cut loses acknowledged writes, and the checker reports that.
 #[test]
-fn the_check_catches_a_disk_that_does_not_sync() -> anyhow::Result<()> {
+fn the_check_catches_a_disk_that_does_not_sync_as_root() -> anyhow::Result<()> {
     let mut config = single_member(&["power-lie"], seed())?;
-    if is_skipped(&config) {
-        return Ok(());
-    }
     config.seconds = 5;
     let dir = tempfile::tempdir()?;
     let verdict = run(&config, dir.path(), None)?;

@@ -6,14 +6,11 @@
 use anyhow::ensure;
 use holdfast_testkit::seed;
 
-use super::{is_skipped, run_expecting_pass, single_member};
+use super::{run_expecting_pass, single_member};
 
 #[test]
-fn a_node_on_a_read_only_mount_reports_it_and_loses_no_data() -> anyhow::Result<()> {
+fn a_node_on_a_read_only_mount_reports_it_and_loses_no_data_as_root() -> anyhow::Result<()> {
     let mut config = single_member(&["disk-read-only"], seed())?;
-    if is_skipped(&config) {
-        return Ok(());
-    }
     config.seconds = 4;
     let (_, log) = run_expecting_pass(&config)?;
     for text in [

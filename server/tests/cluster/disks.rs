@@ -20,11 +20,9 @@ async fn wait_for_new_leader(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn leader_with_a_full_disk_transfers_leadership() {
+async fn leader_with_a_full_disk_transfers_leadership_as_root() {
     let mut cluster = Cluster::new(3).election_timeout(1000);
-    let Some(disk) = Disk::at(cluster.path(0), 3 << 30) else {
-        return;
-    };
+    let disk = Disk::at(cluster.path(0), 3 << 30);
     cluster.start_all();
     cluster.move_leader(0).await;
     cluster.put(1, "before", "value").await;

@@ -37,11 +37,7 @@ fn listening_ports(flags: &[&str], expected_log: &str) -> BTreeSet<u16> {
 }
 
 #[test]
-fn etcd_flags_disable_the_api_and_peer_flags_enable_the_peer_port() {
-    let probe = Command::new("unshare").args(["--net", "true"]).status();
-    if !probe.is_ok_and(|status| status.success()) {
-        return holdfast_testkit::skip("a network namespace needs root");
-    }
+fn etcd_flags_disable_the_api_and_peer_flags_enable_the_peer_port_as_root() {
     let (on, off) = ("serving the Kubernetes API", "the Kubernetes API is off");
     let (client, peer) = (
         "--listen-client-urls=http://127.0.0.1:2379",

@@ -87,10 +87,8 @@ async fn read(client: &Client, key: &str) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn writes_are_rejected_on_a_full_disk_and_accepted_again_when_there_is_space() {
-    let Some(disk) = Disk::new(600 * MIB) else {
-        return;
-    };
+async fn writes_are_rejected_on_a_full_disk_and_accepted_again_when_there_is_space_as_root() {
+    let disk = Disk::new(600 * MIB);
     let mut node = Node::start_with(&disk.data(), &FLAGS);
     let client = connect(&node).await;
     let first = put("first", 1 << 20);
@@ -250,11 +248,9 @@ async fn assert_persisted(client: &Client, keys: &[String]) {
 /// Other files fill the disk while the node writes at full speed. Writes that already passed the space check block
 /// until there is space, and acknowledged writes survive a kill.
 #[tokio::test]
-async fn writes_that_slip_past_the_space_check_wait_and_no_acknowledged_one_is_lost() {
+async fn writes_that_slip_past_the_space_check_wait_and_no_acknowledged_one_is_lost_as_root() {
     // Three rounds of writes must leave space for the reserves, even on a fast machine.
-    let Some(disk) = Disk::new(640 * MIB) else {
-        return;
-    };
+    let disk = Disk::new(640 * MIB);
     let mut node = Node::start_with(&disk.data(), &FLAGS);
     let client = connect(&node).await;
     let mut acknowledged = Vec::new();
@@ -295,10 +291,8 @@ async fn writes_that_slip_past_the_space_check_wait_and_no_acknowledged_one_is_l
 
 /// The node shuts down even if writes, the log or the final flush are blocked on space.
 #[tokio::test]
-async fn a_node_that_waits_for_space_can_be_stopped() {
-    let Some(disk) = Disk::new(640 * MIB) else {
-        return;
-    };
+async fn a_node_that_waits_for_space_can_be_stopped_as_root() {
+    let disk = Disk::new(640 * MIB);
     let mut acknowledged = Vec::new();
     let mut waited = 0;
     for round in 0..4 {

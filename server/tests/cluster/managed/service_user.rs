@@ -12,7 +12,7 @@ use super::machine::{Machine, assert_fails, success};
 const NOBODY: Option<u32> = Some(65534);
 
 #[test]
-fn init_takes_the_directory_over_and_follows_no_link() {
+fn init_takes_the_directory_over_and_follows_no_link_as_root() {
     let machine = Machine::new("n1");
     let outside = tempfile::tempdir().unwrap();
     let victim = outside.path().join("victim");
@@ -29,7 +29,7 @@ fn init_takes_the_directory_over_and_follows_no_link() {
 }
 
 #[test]
-fn root_neither_runs_in_the_directory_nor_passes_its_kubeconfig_on() {
+fn root_neither_runs_in_the_directory_nor_passes_its_kubeconfig_on_as_root() {
     let machine = Machine::new("n1");
     success(machine.run(&machine.setup("init --no-start")));
     chown(machine.path(""), NOBODY, NOBODY).unwrap();
@@ -51,7 +51,7 @@ fn root_neither_runs_in_the_directory_nor_passes_its_kubeconfig_on() {
 }
 
 #[test]
-fn the_client_settings_of_the_system_member_are_outside_its_data_directory() {
+fn the_client_settings_of_the_system_member_are_outside_its_data_directory_as_root() {
     let machine = Machine::new("n1");
     let script = format!(
         r#"mount -t tmpfs tmpfs /var/lib
