@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 cluster=multi_node::cluster_invariants_hold_under_random_faults
-node=single_node::invariants_hold_across_a_thousand_crashes
+node=single_node::invariants_hold_across_crashes
 watch=random::every_watcher
 
 # name, test target, test, a regular expression for the failure. (Members that forget their votes are quarantined by the others.)

@@ -158,6 +158,7 @@ fn fanout_reaches_every_watcher_in_each_pattern_and_cleans_up() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn every_operation_prints_its_impact_and_runs() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
@@ -176,6 +177,7 @@ fn every_operation_prints_its_impact_and_runs() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn the_kubernetes_workload_reports_the_supported_cluster_size() {
     for program in ["holdfast", "etcd"] {
         let server = Server::start(program);
@@ -285,6 +287,7 @@ fn a_non_empty_prefix_is_rejected_and_left_untouched() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn a_run_is_compared_with_its_baseline() {
     let server = Server::start("holdfast");
     let file = server.dir.path().join("old.json");
@@ -324,6 +327,7 @@ fn a_run_is_compared_with_its_baseline() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn a_member_that_dies_during_a_run_is_reported_in_stderr_and_json() {
     let mut server = Server::start("holdfast");
     let file = server.dir.path().join("result.json");

@@ -34,6 +34,7 @@ fn local_runs(line: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn load_runs_every_unary_workload_and_checks_the_responses() {
     let [url, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
     let directory = tempfile::tempdir().unwrap();
@@ -92,6 +93,7 @@ fn load_runs_every_unary_workload_and_checks_the_responses() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn compare_runs_with_tls_and_authentication() {
     let runs =
         local_runs("compare --quick --tls --auth --servers=holdfast --workloads=watch-paced");
@@ -100,6 +102,7 @@ fn compare_runs_with_tls_and_authentication() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn isolation_reports_the_baseline_and_every_scenario() {
     let rows = local_runs("isolation --quick");
     assert_eq!((rows.len(), &rows[0]["row"]), (9, &"baseline".into()));
@@ -182,6 +185,7 @@ fn a_guarded_child_ends_when_its_parent_is_killed() {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=benches"]
 fn latency_delays_the_network_and_the_disk_of_both_servers() {
     let runs = local_runs(
         "latency --round-trip-ms=20 --sync-ms=10 --loads=writers:1 --rounds=1 --seconds=2",

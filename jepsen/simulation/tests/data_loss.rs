@@ -69,7 +69,11 @@ fn replaced_data_dir_loses_no_write_if_a_running_member_can_detect_it() {
     let is_wanted = |case: &Case| !case.may_lose() && case.to_string().contains(&only);
     let cases: Vec<Case> = Case::all().filter(is_wanted).collect();
     assert!(!cases.is_empty(), "no case is named {only:?}");
-    let outcomes = run_cases(&cases, from_env("RUNS").unwrap_or(RUNS), false);
+    let outcomes = run_cases(
+        &cases,
+        from_env("RUNS").unwrap_or(holdfast_testkit::repetitions(1, RUNS)),
+        false,
+    );
     let mut failures = 0;
     for (case, outcomes) in outcomes {
         eprintln!(

@@ -1,4 +1,4 @@
-//! Simulates a thousand crashes of a single node at arbitrary steps, and checks its invariants.
+//! Simulates crashes of a single node at arbitrary steps, and checks its invariants.
 //!
 //! The seeds come from `testkit`. `SEED` replays one run, and `RUNS` sets the number of runs.
 
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use crate::single_node::{Coverage, Mutant, Plan, run};
-use holdfast_testkit::{from_env, seeds};
+use holdfast_testkit::{from_env, repetitions, seeds};
 
 /// Crashes per run. Corruption in one incarnation may only surface in a later one.
 const CRASHES: u32 = 12;
-/// The default number of runs, which gives more than a thousand crashes.
+/// The number of runs of the long test, which gives more than a thousand crashes.
 const RUNS: u64 = 100;
 
 fn plan(seed: u64) -> Plan {
@@ -23,8 +23,8 @@ fn plan(seed: u64) -> Plan {
 }
 
 #[test]
-fn invariants_hold_across_a_thousand_crashes() {
-    let seeds = seeds(from_env("RUNS").unwrap_or(RUNS));
+fn invariants_hold_across_crashes() {
+    let seeds = seeds(from_env("RUNS").unwrap_or(repetitions(RUNS / 4, RUNS)));
     let start = Instant::now();
     let next = AtomicU64::new(seeds.start);
     let failures = Mutex::new(Vec::new());
@@ -75,8 +75,9 @@ fn invariants_hold_across_a_thousand_crashes() {
         "{seeds:?}: {acknowledged} acknowledged writes, {steps} steps in {:.1?}: {coverage:?}",
         start.elapsed()
     );
-    if seeds.end - seeds.start >= RUNS {
-        assert!(coverage.crashes >= 1_000, "{coverage:?}");
+    let is_long = seeds.end - seeds.start >= RUNS;
+    if seeds.end - seeds.start >= RUNS / 4 {
+        assert!(!is_long || coverage.crashes >= 1_000, "{coverage:?}");
         // Runs without faults prove nothing.
         let Coverage {
             power_losses,
@@ -103,7 +104,7 @@ fn invariants_hold_across_a_thousand_crashes() {
             purged,
             compacted,
         ] {
-            assert!(count >= 10, "{coverage:?}");
+            assert!(count >= if is_long { 10 } else { 1 }, "{coverage:?}");
         }
     }
 }

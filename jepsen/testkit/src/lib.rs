@@ -23,5 +23,5 @@ pub use cluster::{Cluster, NAMES};
 pub use node::{Node, Signal};
 pub use ports::{free_base_port, free_port, free_ports};
 pub use programs::{etcdctl, holdfast, tool, tools, workspace_binary};
-pub use seeds::{each_seed, from_env, noise, seed, seeds};
+pub use seeds::{each_seed, from_env, noise, repetitions, seed, seeds};
 pub use wait::{Attempt, TIMEOUT, check, eventually, eventually_async, retry};

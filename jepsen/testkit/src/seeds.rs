@@ -19,6 +19,16 @@ pub fn from_env(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// Returns how often to repeat something: `long` times if `LONG` is set, as in `make test-long`, or else `short` times.
+#[must_use]
+pub fn repetitions<T>(short: T, long: T) -> T {
+    if std::env::var_os("LONG").is_some() {
+        long
+    } else {
+        short
+    }
+}
+
 /// Returns the seed for a test: `SEED`, else `FIRST_SEED`, else a random seed if `EXPLORE` is set, else a fixed one.
 ///
 /// Prints the seed, so that a failure can be reproduced.

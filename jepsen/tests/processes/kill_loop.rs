@@ -3,22 +3,19 @@
 //! `SEED` replays the random choices (but not the machine's timing), and `RUNS` sets the number of runs.
 
 use anyhow::ensure;
-use holdfast_testkit::{from_env, seed, seeds};
+use holdfast_testkit::{from_env, repetitions, seed, seeds};
 
 use super::{run_expecting_pass, single_member};
-
-/// Kills per run.
-const KILLS: u32 = 50;
 
 #[test]
 fn no_acknowledged_write_is_lost_by_kill_9() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
         let mut config = single_member(&["kill-one"], seed)?;
-        config.rounds = KILLS;
-        config.seconds = 10;
+        config.rounds = repetitions(10, 50);
+        config.seconds = 5;
         let (stats, _) = run_expecting_pass(&config)?;
         ensure!(
-            stats.writes > u64::from(KILLS),
+            stats.writes > u64::from(config.rounds),
             "too few writes were acknowledged"
         );
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use anyhow::ensure;
 use holdfast_jepsen::run;
-use holdfast_testkit::{from_env, seed, seeds};
+use holdfast_testkit::{from_env, repetitions, seed, seeds};
 
 use super::{run_expecting_pass, single_member};
 
@@ -18,13 +18,12 @@ const ROUND: [&str; 5] = [
     "power-journal",
     "power-flushed",
 ];
-const ROUNDS: u32 = 6;
 
 #[test]
 fn no_acknowledged_write_is_lost_by_a_power_loss_as_root() -> anyhow::Result<()> {
     for seed in seeds(from_env("RUNS").unwrap_or(1)) {
         let mut config = single_member(&ROUND, seed)?;
-        config.rounds = ROUNDS;
+        config.rounds = repetitions(2, 6);
         config.seconds = 10;
         // The minimum budget flushes the state every few MiB, so that cuts also hit flushes and compactions.
         config.flags = vec!["--memory-budget=64MiB".to_owned()];
@@ -32,7 +31,7 @@ fn no_acknowledged_write_is_lost_by_a_power_loss_as_root() -> anyhow::Result<()>
         config.rate = 1_000.0;
         let (stats, log) = run_expecting_pass(&config)?;
         ensure!(
-            stats.interrupted >= 24,
+            stats.interrupted >= repetitions(6, 24),
             "only {} cuts interrupted a write",
             stats.interrupted
         );

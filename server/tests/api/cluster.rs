@@ -515,6 +515,7 @@ impl Drop for ChildGuard {
 }
 
 #[test]
+#[ignore = "make test-long PARTS=kube-rs"]
 fn example_operator_fails_over_when_its_member_is_killed() {
     let mut cluster = start();
     let path = namespace(&cluster, "operated");

@@ -37,7 +37,10 @@ fn flags(episode: u64) -> [&'static str; 2] {
 #[test]
 fn responses_to_random_requests_match_etcd() {
     let seed = holdfast_testkit::seed();
-    let commands = usize::try_from(from_env("COMMANDS").unwrap_or(30_000)).unwrap();
+    let commands = usize::try_from(
+        from_env("COMMANDS").unwrap_or(holdfast_testkit::repetitions(20_000, 30_000)),
+    )
+    .unwrap();
     let episodes = commands.div_ceil(EPISODE_LENGTH) as u64;
     let length = commands / usize::try_from(episodes).unwrap();
     let pairs = from_env("PAIRS").unwrap_or(4).min(episodes);

@@ -42,7 +42,8 @@ fn used_length(file: &Path) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_flipped_bit_in_any_file_is_detected_or_harmless() {
     let seed = holdfast_testkit::seed();
-    let flips = holdfast_testkit::from_env("FLIPS").unwrap_or(200);
+    let flips =
+        holdfast_testkit::from_env("FLIPS").unwrap_or(holdfast_testkit::repetitions(60, 200));
     eprintln!("bit flips: SEED={seed}, {flips} flips");
     let template = Arc::new(Template::new().await);
     // Choose all flips up front, so that they do not depend on timing.
