@@ -190,7 +190,7 @@ fn many_references_to_a_large_object_do_not_block_a_thread() {
     });
     api.create("/api/v1/namespaces/default/persistentvolumeclaims", &claim);
     let volume = |number| json!({ "name": format!("v{number}"), "persistentVolumeClaim": { "claimName": "large" } });
-    let mut large = crate::harness::pod("large");
+    let mut large = crate::api::harness::pod("large");
     large["spec"]["volumes"] = json!(items_of_size(500_000, volume));
     large["spec"]["nodeName"] = json!("n1");
     api.create(PODS, &large);

@@ -61,7 +61,11 @@ impl Control {
 
 /// Describes the two sides of a partition, and which of them has a quorum.
 pub(super) fn describe_partition(names: Vec<String>, side: &[String]) -> String {
-    let mut sides = <[Vec<_>; 2]>::from(names.into_iter().partition(|name| side.contains(name)));
+    let mut sides = <[_; 2]>::from(
+        names
+            .into_iter()
+            .partition::<Vec<_>, _>(|name| side.contains(name)),
+    );
     sides.sort_by_key(Vec::len);
     match sides.map(|names| names.join(", ")) {
         [minority, _] if minority.is_empty() => "All nodes can reach each other.".to_owned(),

@@ -127,7 +127,7 @@ async fn a_flipped_bit_in_any_file_is_detected_or_harmless() {
         of_kind.map(|(_, count)| count).sum()
     };
     assert!(
-        flips < 100 || (detected("table") > 0 && detected("log segment") > 0),
+        flips < 60 || (detected("table") > 0 && detected("log segment") > 0),
         "the test proves nothing if no flip is detected"
     );
 }
