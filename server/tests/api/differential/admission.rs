@@ -1,8 +1,6 @@
-//! Admission: the requests in `admission/*.yaml`, and upstream's own test pods under every Pod Security Standard.
+//! Admission: the requests in `admission_*.yaml`, and upstream's own test pods under every Pod Security Standard.
 //!
-//! A step is `[verb, path, body, JSON pointers]`. Besides those pointers, the status code, the reason, the message and
-//! the warnings must match. The pointer `~` exempts the message. `[WAIT]` lets the caches of kube-apiserver catch up;
-//! Holdfast gets no time for that.
+//! Between two scenarios, the caches of kube-apiserver get time to catch up. Holdfast gets none.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,8 +11,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use super::scenario::{Method, Scenario, Step, load};
 use super::upstream::Upstream;
-use super::{Runner, Step, assert_no_differences, difference, recorded, save_recording, step};
+use super::{Runner, assert_no_differences, difference, recorded, save_recording};
 use crate::api::admission::respond;
 use crate::api::harness::Api;
 use crate::api::json_server::JsonServer;
@@ -91,46 +90,12 @@ fn without_volatile_fields(value: &Value) -> Value {
     }
 }
 
-fn compared_step(verb: &str, path: &str, body: Value, pointers: &[&str]) -> Step {
-    let message = (!pointers.contains(&"~")).then_some("/message");
-    let pointers = pointers.iter().copied().filter(|pointer| *pointer != "~");
-    let fields = ["/reason", "warnings"]
-        .into_iter()
-        .chain(message)
-        .chain(pointers);
-    Step {
-        fields: Some(fields.map(str::to_owned).collect()),
-        ..step(verb, path, body)
-    }
-}
-
 fn read_yaml(path: &Path) -> Value {
     serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
-fn steps_in(name: &str) -> Vec<Step> {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join(format!("api/differential/admission/{name}.yaml"));
-    let file = read_yaml(&path);
-    let parse = |step: &Value| {
-        let mut path = step[1].as_str().unwrap_or_default().to_owned();
-        for (name, value) in file["paths"].as_object().unwrap() {
-            path = path.replace(name, value.as_str().unwrap());
-        }
-        let pointers = step[3].as_array().into_iter().flatten();
-        let pointers: Vec<_> = pointers.map(|pointer| pointer.as_str().unwrap()).collect();
-        compared_step(step[0].as_str().unwrap(), &path, step[2].clone(), &pointers)
-    };
-    file["steps"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .map(parse)
-        .collect()
-}
-
 /// Creates each of upstream's test pods in a namespace for each level and version.
-fn pod_security_steps() -> Vec<Step> {
+fn pod_security_steps() -> Vec<Scenario> {
     let module = Command::new("go")
         .args([
             "-C",
@@ -160,85 +125,73 @@ fn pod_security_steps() -> Vec<Step> {
             pods.insert(pod.to_string(), pod);
         }
     }
-    let (mut setup, mut creates) = (Vec::new(), vec![step("WAIT", "", Value::Null)]);
+    let (mut setup, mut creates) = (Vec::new(), Vec::new());
+    let create = |path: &str, body| Step::new(Method::Post, path, body).comparing(&["/message"]);
     for (level, version) in ["baseline", "restricted"]
         .into_iter()
         .flat_map(|level| VERSIONS.map(|version| (level, version)))
     {
         let name = format!("{level}-{}", version.replace('.', "-"));
         let labels = json!({ "pod-security.kubernetes.io/enforce": level, "pod-security.kubernetes.io/enforce-version": version });
-        setup.push(compared_step(
-            "POST",
+        setup.push(create(
             "/api/v1/namespaces",
             json!({ "metadata": { "name": name, "labels": labels } }),
-            &[],
         ));
         let path = format!("/api/v1/namespaces/{name}");
-        setup.push(compared_step(
-            "POST",
+        setup.push(create(
             &format!("{path}/serviceaccounts"),
             json!({ "metadata": { "name": "app" } }),
-            &[],
         ));
-        creates.extend(pods.values().map(|pod| Step {
-            fields: Some(vec!["/message".to_owned()]),
-            ..step("POST", format!("{path}/pods?dryRun=All"), pod.clone())
-        }));
+        creates.extend(
+            pods.values()
+                .map(|pod| create(&format!("{path}/pods?dryRun=All"), pod.clone())),
+        );
     }
-    [setup, creates].concat()
+    vec![setup, creates]
 }
 
-/// Sends the steps to a server, with the address of a webhook filled in. Returns the responses.
-fn run(endpoint: &str, steps: &[Step], wait: Duration) -> Vec<Value> {
+/// Sends the steps to a server, with the address of a webhook filled in. Returns them with its responses.
+fn run(endpoint: &str, mut scenarios: Vec<Scenario>, wait: Duration) -> Vec<Scenario> {
     let server = JsonServer::start(|_, path, review| webhook(path, review));
-    let mut runner = Runner::new(endpoint);
-    let send = |step: &Step| {
-        if step.verb == "WAIT" {
-            std::thread::sleep(wait);
-            return Value::Null;
+    let (mut runner, ca) = (Runner::new(endpoint), STANDARD.encode(server.ca_pem()));
+    for scenario in &mut scenarios {
+        for step in scenario {
+            step.response = runner.send(&step.expand([("$URL", &server.url), ("$CA", &ca)]));
         }
-        let body = step
-            .body
-            .to_string()
-            .replace("$URL", &server.url)
-            .replace("$CA", &STANDARD.encode(server.ca_pem()));
-        runner.send(&Step {
-            body: serde_json::from_str(&body).unwrap(),
-            ..step.clone()
-        })
-    };
-    steps.iter().map(send).collect()
+        std::thread::sleep(wait);
+    }
+    scenarios
 }
 
-fn differences(steps: &[Step]) -> Vec<String> {
+fn differences(expected: &[Scenario]) -> Vec<String> {
     let api = Api::start();
-    let responses = run(&api.endpoint, steps, Duration::ZERO);
-    let compare = |(step, actual): (&Step, Value)| {
-        difference("", &step.response, &actual)?;
-        let (verb, path, body) = (&step.verb, &step.path, step.body.to_string());
+    let actual = run(&api.endpoint, expected.to_vec(), Duration::ZERO);
+    let compare = |(step, actual): (&Step, Step)| {
+        difference("", &step.response, &actual.response)?;
         Some(format!(
-            "{verb} {path} {body:.400}\n  expected {}\n  actual   {actual}",
-            step.response
+            "{step}\n  expected {}\n  actual   {}",
+            step.response, actual.response
         ))
     };
-    steps.iter().zip(responses).filter_map(compare).collect()
+    expected
+        .iter()
+        .flatten()
+        .zip(actual.concat())
+        .filter_map(compare)
+        .collect()
 }
 
 #[test]
 #[ignore = "needs kube-apiserver: make compare-api"]
 fn admission_matches_kube_apiserver() {
-    let files = FILES.map(|name| (name, steps_in(name)));
+    let files = FILES.map(|name| (name, load(&format!("admission_{name}"))));
     let mut found = Vec::new();
-    for (name, mut steps) in files
+    for (name, steps) in files
         .into_iter()
         .chain([("pod_security", pod_security_steps())])
     {
         let upstream = Upstream::start_with("--allow-privileged=true");
-        let responses = run(&upstream.endpoint, &steps, Duration::from_secs(6));
-        steps
-            .iter_mut()
-            .zip(responses)
-            .for_each(|(step, response)| step.response = response);
+        let steps = run(&upstream.endpoint, steps, Duration::from_secs(6));
         save_recording(&format!("admission_{name}"), &steps);
         found.extend(differences(&steps));
     }
@@ -246,7 +199,7 @@ fn admission_matches_kube_apiserver() {
 }
 
 fn replay(name: &str) {
-    assert_no_differences(&differences(&recorded::<Vec<Step>>(&format!(
+    assert_no_differences(&differences(&recorded::<Vec<Scenario>>(&format!(
         "admission_{name}"
     ))));
 }

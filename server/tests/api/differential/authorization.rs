@@ -4,20 +4,17 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use holdfast_testkit::eventually;
-use rcgen::{CertificateParams, DnType, KeyPair};
 use regex::Regex;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::scenario::{Method, Scenario, Step, load};
 use super::upstream::{Component, Upstream};
 use super::{assert_no_differences, difference, recorded, save_recording};
 use crate::api::auth::RBAC;
 use crate::api::harness::Api;
-use crate::api::http_client::{self, Connection, Request, Watch};
+use crate::api::http_client::{self, Connection, Watch};
 use crate::api::tls_proxy;
 
 /// Each token is also the name by which steps refer to its user.
@@ -38,19 +35,6 @@ const USERS: [&str; 7] = [
     "master",
 ];
 
-/// The user, an HTTP method (or `APPLY`, `MERGE`), a path, a body and the expected response.
-///
-/// To impersonate, follow the user with `as`, a user name and groups. `$token` expands to the last token issued, and
-/// `$uid:<name>;` to the UID of a created object.
-#[derive(Default, Deserialize, Serialize)]
-struct Step(
-    String,
-    String,
-    String,
-    #[serde(default)] Value,
-    #[serde(default)] Value,
-);
-
 struct Runner {
     /// An address whose connections present no client certificate.
     port: String,
@@ -68,36 +52,12 @@ impl Runner {
         }
     }
 
-    fn send(&mut self, Step(credentials, verb, path, body, _): &Step) -> Value {
-        let expand = |text: &str| {
-            self.placeholders
-                .iter()
-                .rev()
-                .fold(text.to_owned(), |text, (name, value)| {
-                    text.replace(name, value)
-                })
-        };
-        let text = expand(&body.to_string());
-        let mut request = match &**verb {
-            "APPLY" => http_client::patch(
-                "application/apply-patch+yaml",
-                format!("{path}?fieldManager=test"),
-                text,
-            ),
-            "MERGE" | "PATCH" => http_client::patch(http_client::MERGE, path, text),
-            "POST" => Request::new("POST", path).with(http_client::JSON, text),
-            "PUT" => Request::new("PUT", path).with(http_client::JSON, text),
-            "DELETE" => http_client::delete(path),
-            _ => http_client::get(path),
-        };
-        for (index, word) in credentials.split(' ').enumerate() {
-            request = match (index, word) {
-                (0, "anonymous") | (1, _) => request,
-                (0, _) => request.bearer(&expand(word)),
-                (2, _) => request.header("impersonate-user", word),
-                _ => request.header("impersonate-group", word),
-            };
-        }
+    fn send(&mut self, step: &Step) -> Value {
+        let (path, request) = (
+            &step.path,
+            step.expand(self.placeholders.iter().rev().cloned())
+                .request(),
+        );
         if (path.contains("/watch/") || path.contains("watch=1"))
             && Watch::open(&self.port, &request).unwrap().status == 200
         {
@@ -131,7 +91,7 @@ impl Runner {
                 .map(|token| ("$token".to_owned(), token.to_owned())),
         );
         let text =
-            json!({ "code": response.status, "answer": normalize(response.status, path, body) })
+            json!({ "code": response.status, "body": normalize(response.status, path, body) })
                 .to_string();
         let text = self
             .placeholders
@@ -216,14 +176,8 @@ fn check(steps: &[Step]) {
     let api = Api::start_with(&flags(&dir));
     let mut actual = Runner::new(tls_proxy::open(&api.secure, &api.pki(), None));
     let differs = |step: &Step| {
-        Some(format!(
-            "{} {} {} {:.200}: {}",
-            step.0,
-            step.1,
-            step.2,
-            step.3.to_string(),
-            difference("", &step.4, &actual.send(step))?
-        ))
+        let difference = difference("", &step.response, &actual.send(step))?;
+        Some(format!("{step}: {difference}"))
     };
     // Holdfast deliberately refuses to delete the IPAddress of a Service, which upstream deletes and recreates.
     let is_deliberate = |difference: &String| {
@@ -233,22 +187,6 @@ fn check(steps: &[Step]) {
     assert_no_differences(&Vec::from_iter(
         differences.filter(|one| !is_deliberate(one)),
     ));
-}
-
-/// Returns a CSR, encoded as in `CertificateSigningRequest.spec.request`.
-fn signing_request(name: &str, group: &str) -> String {
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params
-        .distinguished_name
-        .push(DnType::OrganizationName, group);
-    STANDARD.encode(
-        params
-            .serialize_request(&KeyPair::generate().unwrap())
-            .unwrap()
-            .pem()
-            .unwrap(),
-    )
 }
 
 /// Returns one step per user, path and method. None of them changes any state.
@@ -279,28 +217,31 @@ fn every_path(document: &Value) -> Vec<Step> {
             .replace("{name}", "absent")
             .replace("{path}", "a/b")
             .replace("{logpath}", "a");
-        for method in ["get", "post", "put", "patch", "delete"]
+        let all = [
+            ("get", Method::Get),
+            ("post", Method::Post),
+            ("put", Method::Put),
+            ("patch", Method::MergePatch),
+            ("delete", Method::Delete),
+        ];
+        for (name, method) in all
             .into_iter()
-            .filter(|method| methods[method].is_object())
+            .filter(|(name, _)| methods[name].is_object())
         {
-            let path = if method == "get" {
+            let path = if name == "get" {
                 path.clone()
             } else {
                 format!("{path}?dryRun=All")
             };
-            let body = if method == "put" || method == "post" && path.contains("/absent/") {
+            let body = if name == "put" || name == "post" && path.contains("/absent/") {
                 json!({ "metadata": { "name": "absent" } })
             } else {
                 json!({})
             };
             steps.extend(USERS.map(|user| {
-                Step(
-                    user.to_owned(),
-                    method.to_uppercase(),
-                    path.clone(),
-                    body.clone(),
-                    Value::Null,
-                )
+                let mut step = Step::new(method, &path, body.clone());
+                step.user = Some(user.to_owned());
+                step
             }));
         }
     }
@@ -329,22 +270,16 @@ fn authorization_matches_kube_apiserver() {
             .text()
             .contains("pods/log")
     });
-    let text = include_str!("authorization.yaml")
-        .replace("$RBAC", RBAC)
-        .replace("$NS", "/api/v1/namespaces/default")
-        .replace("$ANN", &signing_request("ann", "team"))
-        .replace("$BOSS", &signing_request("boss", "system:masters"))
-        .replace("$N2", &signing_request("system:node:n2", "system:nodes"));
-    let [mut steps, later]: [Vec<Step>; 2] = serde_saphyr::from_str(&text).unwrap();
+    let [mut steps, later] = <[_; 2]>::try_from(load("authorization")).unwrap();
     steps.extend(every_path(&get("/openapi/v2").json()));
     steps.extend(later);
     let mut expected = Runner::new(upstream.anonymous_proxy());
     for step in &mut steps {
-        step.4 = expected.send(step);
+        step.response = expected.send(step);
         // Give kube-apiserver's caches time to catch up. It caches a valid token for ten seconds.
-        if step.1 != "GET" && !step.2.contains("dryRun") {
+        if step.method != Method::Get && !step.path.contains("dryRun") {
             std::thread::sleep(std::time::Duration::from_millis(
-                if step.1 == "DELETE" && step.0 == "master" {
+                if step.method == Method::Delete && step.user.as_deref() == Some("master") {
                     11_000
                 } else {
                     100
@@ -353,11 +288,11 @@ fn authorization_matches_kube_apiserver() {
         }
     }
     eprintln!("authorization: {} requests", steps.len());
-    save_recording("authorization", &steps);
+    save_recording("authorization", &[&steps]);
     check(&steps);
 }
 
 #[test]
 fn authorization_matches_the_recording() {
-    check(&recorded::<Vec<Step>>("authorization"));
+    check(&recorded::<Vec<Scenario>>("authorization").concat());
 }

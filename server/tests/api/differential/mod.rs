@@ -7,8 +7,10 @@ mod admission;
 mod authorization;
 mod inventory;
 mod mutation;
+mod random_objects;
 mod random_writes;
 mod restrictions;
+mod scenario;
 mod third_party_crds;
 pub(crate) mod upstream;
 
@@ -20,41 +22,15 @@ use std::time::Duration;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::{Value, json};
 
+use self::scenario::{Method, Scenario, Step};
 use self::upstream::Upstream;
 use crate::api::harness::Api;
-use crate::api::http_client::{self, Connection, Request, Response};
+use crate::api::http_client::{Connection, Response};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-
-/// A request and kube-apiserver's normalized response.
-#[derive(Clone, Default, Deserialize, Serialize)]
-struct Step {
-    /// A method, `APPLY`, `JSON`, `MERGE` or `STRATEGIC`.
-    verb: String,
-    path: String,
-    body: Value,
-    #[serde(rename = "answer")]
-    response: Value,
-    /// If set, only the status code and the values at these JSON pointers are compared. `warnings` stands for
-    /// the warning headers.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    fields: Option<Vec<String>>,
-}
-
-/// A sequence of dependent steps.
-type Scenario = Vec<Step>;
-
-fn step(verb: &str, path: impl Into<String>, body: Value) -> Step {
-    Step {
-        verb: verb.to_owned(),
-        path: path.into(),
-        body,
-        ..Step::default()
-    }
-}
 
 /// Runs scenarios against one server.
 struct Runner {
@@ -75,24 +51,14 @@ impl Runner {
     }
 
     fn send(&mut self, step: &Step) -> Value {
-        let (path, mut body) = (&step.path, step.body.clone());
-        let request = match &*step.verb {
-            "APPLY" => http_client::patch("application/apply-patch+yaml", path, body.to_string()),
-            "MERGE" => http_client::patch(http_client::MERGE, path, body.to_string()),
-            "STRATEGIC" => http_client::patch(http_client::STRATEGIC, path, body.to_string()),
-            "POST" => http_client::post(path, &body),
-            "PUT" => {
-                body["metadata"]["resourceVersion"] = self.version.clone();
-                http_client::put(path, &body)
-            }
-            "DELETE" => http_client::delete(path),
-            "JSON" => http_client::patch(http_client::JSON_PATCH, path, body.to_string()),
-            _ => Request::new("GET", path),
-        };
+        let mut sent = step.clone();
+        if step.method == Method::Put {
+            sent.body["metadata"]["resourceVersion"] = self.version.clone();
+        }
         let connection = self
             .connection
             .get_or_insert_with(|| Connection::open(&self.endpoint).unwrap());
-        let response = connection.call(&request).unwrap();
+        let response = connection.call(&sent.request()).unwrap();
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         if body["metadata"]["resourceVersion"].is_string() {
             self.version = body["metadata"]["resourceVersion"].clone();
@@ -123,10 +89,7 @@ impl Runner {
                 .rfind(|step| step.response["object"].is_object());
             let before = before.map_or(&Value::Null, |step| &step.response["object"]);
             Some(format!(
-                "{} {}: {diff:.1500}\n  body {:.1500}\n  before {:.4000}",
-                step.verb,
-                step.path,
-                step.body.to_string(),
+                "{step}: {diff:.1500}\n  before {:.4000}",
                 before.to_string()
             ))
         })
@@ -141,7 +104,7 @@ fn normalize(step: &Step, response: &Response, mut body: Value) -> Value {
             .iter()
             .any(|group| step.path.contains(group));
     let mut normalized = json!({ "code": response.status });
-    if let Some(fields) = &step.fields {
+    if let Some(fields) = &step.compare {
         for pointer in fields {
             normalized[pointer] = match pointer.as_str() {
                 "warnings" => json!(response.warnings()),
@@ -159,7 +122,7 @@ fn normalize(step: &Step, response: &Response, mut body: Value) -> Value {
         normalized["causes"] = json!(causes);
     } else if response.status >= 300 {
         normalized["message"] = body["message"].take();
-    } else if !step.path.starts_with(CRDS) && step.verb != "DELETE" {
+    } else if !step.path.starts_with(CRDS) && step.method != Method::Delete {
         if let Some(Value::Array(entries)) = body.pointer_mut("/metadata/managedFields") {
             entries
                 .iter_mut()
@@ -275,7 +238,7 @@ fn compare(name: &str, record_count: usize, scenarios: impl IntoIterator<Item = 
         expected.record(&mut scenario);
         for step in &scenario {
             *codes
-                .entry(format!("{} {}", step.verb, step.response["code"]))
+                .entry(format!("{:?} {}", step.method, step.response["code"]))
                 .or_default() += 1;
         }
         let difference = actual.check(&scenario);

@@ -1,158 +1,155 @@
-//! Random applies, updates and patches by several field managers, on the objects in `managed_fields.yaml` and
-//! `cel.yaml`.
-//!
-//! In those files, a field whose name ends in `?` is optional, `{one: [..]}` picks one of the values, and `{some:
-//! [..]}` picks a subset in random order.
+//! Random applies, updates and patches by several field managers.
 
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
-use super::{CRDS, Scenario, compare, replay, step};
+use super::random_objects::{self as objects, Generator, generate};
+use super::scenario::Method::{Apply, Get, MergePatch, Post, Put, StrategicPatch};
+use super::scenario::{Scenario, Step, load};
+use super::{CRDS, compare, replay};
 
 /// Number of writes per object.
 const WRITES: usize = 12;
 
-/// Generates a value from a pattern. Each optional field is included with the given probability.
-fn generate(pattern: &Value, probability: f64, rng: &mut StdRng) -> Value {
-    if let Some(choices) = pattern["one"].as_array() {
-        return generate(choices.choose(rng).unwrap(), probability, rng);
-    }
-    if let Some(choices) = pattern["some"].as_array() {
-        let mut items = choices.clone();
-        items.shuffle(rng);
-        items.truncate(rng.random_range(1..=choices.len()));
-        return generate(&items.into(), probability, rng);
-    }
-    match pattern {
-        Value::Array(items) => items
-            .iter()
-            .map(|item| generate(item, probability, rng))
-            .collect(),
-        Value::Object(fields) => {
-            let field = |(name, field): (&String, _)| {
-                let is_present = !name.ends_with('?') || rng.random_bool(probability);
-                is_present.then(|| {
-                    (
-                        name.trim_end_matches('?').to_owned(),
-                        generate(field, probability, rng),
-                    )
-                })
-            };
-            fields.iter().filter_map(field).collect()
-        }
-        other => other.clone(),
-    }
-}
+/// A resource, the subresources from which each write picks one, and its objects.
+type Subject = (&'static str, &'static [&'static str], Generator);
+
+const MANAGED_FIELDS: [Subject; 7] = [
+    ("configmaps", &[""], objects::config_map),
+    (
+        "deployments",
+        &["", "", "", "", "/status", "/scale"],
+        objects::deployment,
+    ),
+    ("pods", &["", "/status"], objects::pod),
+    ("services", &[""], objects::service),
+    (
+        "horizontalpodautoscalers",
+        &["", "", "", "/status"],
+        objects::autoscaler,
+    ),
+    ("things", &["", "", "", "/status"], objects::thing),
+    (
+        "things",
+        &["", "", "", "/status"],
+        objects::thing_in_any_version,
+    ),
+];
 
 /// Generates the sequence of writes to one object.
-fn scenario(subject: &Value, name: &str, rng: &mut StdRng) -> Scenario {
+fn scenario((plural, subresources, generator): Subject, id: usize, rng: &mut StdRng) -> Scenario {
+    let name = &*format!("n{id}");
     let mut scenario = Scenario::new();
     for number in 0..WRITES {
-        let mut body = generate(
-            &subject["object"],
-            *[0.15, 0.4, 0.7].choose(rng).unwrap(),
-            rng,
-        );
+        let mut body = generate(generator, *[0.15, 0.4, 0.7].choose(rng).unwrap(), rng);
         body["metadata"]["name"] = name.into();
         let version = body["apiVersion"].as_str().unwrap().to_owned();
         let collection = format!(
-            "/{}/{version}/namespaces/default/{}",
+            "/{}/{version}/namespaces/default/{plural}",
             if version == "v1" { "api" } else { "apis" },
-            subject["plural"].as_str().unwrap()
         );
         let patch = if version.contains("example.com") {
-            "MERGE"
+            MergePatch
         } else {
-            "STRATEGIC"
+            StrategicPatch
         };
         let verbs: &[_] = if number == 0 {
-            &["POST", "APPLY"]
+            &[Post, Apply]
         } else {
-            &["APPLY", "APPLY", "APPLY", "APPLY", "PUT", "MERGE", patch]
+            &[Apply, Apply, Apply, Apply, Put, MergePatch, patch]
         };
         let verb = *verbs.choose(rng).unwrap();
-        let subresource = generate(&subject["parts"], 1.0, rng);
-        let subresource = subresource
-            .as_str()
-            .filter(|_| number > 0)
-            .unwrap_or_default();
+        let subresource = if number > 0 {
+            *subresources.choose(rng).unwrap()
+        } else {
+            ""
+        };
         if subresource == "/scale" {
             // Use a new count each time. Otherwise upstream splits an entry in two and picks one nondeterministically.
             body = json!({ "apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": { "name": name }, "spec": { "replicas": 10 + number } });
-        } else if verb != "APPLY" && rng.random_bool(0.2) {
+        } else if verb != Apply && rng.random_bool(0.2) {
             // Imitate client-side `kubectl apply`.
             body["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"] =
                 body.to_string().into();
-        } else if verb == "PUT" && rng.random_bool(0.1) {
+        } else if verb == Put && rng.random_bool(0.1) {
             body["metadata"]["managedFields"] = json!([{}]);
         }
         let manager = ["one", "two", "kubectl"].choose(rng).unwrap();
-        let force = if verb == "APPLY" && rng.random_bool(0.6) {
+        let force = if verb == Apply && rng.random_bool(0.6) {
             "&force=true"
         } else {
             ""
         };
-        let path = if verb == "POST" {
+        let path = if verb == Post {
             collection.clone()
         } else {
             format!("{collection}/{name}{subresource}")
         };
-        scenario.push(step(
+        scenario.push(Step::new(
             verb,
             format!("{path}?fieldManager={manager}{force}"),
             body,
         ));
         if subresource == "/scale" {
-            scenario.push(step("GET", format!("{collection}/{name}"), Value::Null));
+            scenario.push(Step::new(Get, format!("{collection}/{name}"), Value::Null));
         }
     }
     scenario
 }
 
-fn scenarios(text: &str, writes: u64) -> impl Iterator<Item = Scenario> {
-    let file: Value = serde_saphyr::from_str(text).unwrap();
-    let list = |name: &str| file[name].as_array().cloned().unwrap_or_default();
+/// Returns the scenarios of a file, and then generated ones with this many writes.
+fn scenarios(
+    name: &str,
+    writes: u64,
+    generator: fn(usize, &mut StdRng) -> Scenario,
+) -> impl Iterator<Item = Scenario> {
     let mut rng = StdRng::seed_from_u64(holdfast_testkit::seed());
-    let parse_step = |one: &Value| {
-        step(
-            one[0].as_str().unwrap(),
-            one[1].as_str().unwrap().replace("$DEFINITIONS", CRDS),
-            one[2].clone(),
-        )
-    };
-    let fixed: Vec<Scenario> = list("stories")
-        .iter()
-        .map(|scenario| {
-            scenario
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(parse_step)
-                .collect()
-        })
-        .collect();
-    let count = usize::try_from(holdfast_testkit::from_env("WRITES").unwrap_or(writes))
-        .unwrap()
-        .div_ceil(WRITES);
-    let subjects = list("subjects").into_iter().cycle().take(count).enumerate();
-    fixed
+    let writes = usize::try_from(holdfast_testkit::from_env("WRITES").unwrap_or(writes)).unwrap();
+    load(name)
         .into_iter()
-        .chain(subjects.map(move |(number, subject)| {
-            match subject.get("definition") {
-                Some(pattern) => (0..WRITES)
-                    .map(|_| {
-                        step(
-                            "POST",
-                            format!("{CRDS}?dryRun=All"),
-                            generate(pattern, 0.3, &mut rng),
-                        )
-                    })
-                    .collect(),
-                None => scenario(&subject, &format!("n{number}"), &mut rng),
-            }
-        }))
+        .chain((0..writes.div_ceil(WRITES)).map(move |id| generator(id, &mut rng)))
+}
+
+fn managed_fields(id: usize, rng: &mut StdRng) -> Scenario {
+    scenario(MANAGED_FIELDS[id % MANAGED_FIELDS.len()], id, rng)
+}
+
+fn cel(id: usize, rng: &mut StdRng) -> Scenario {
+    if id.is_multiple_of(2) {
+        return scenario(("gates", &["", "", "/status"], objects::gate), id, rng);
+    }
+    (0..WRITES)
+        .map(|_| {
+            Step::new(
+                Post,
+                format!("{CRDS}?dryRun=All"),
+                generate(objects::crd, 0.3, rng),
+            )
+        })
+        .collect()
+}
+
+/// The comparison would prove little if both servers rejected everything.
+#[test]
+fn each_generator_makes_objects_that_are_accepted() {
+    let api = crate::api::harness::Api::start();
+    let (mut runner, mut rng) = (super::Runner::new(&api.endpoint), StdRng::seed_from_u64(1));
+    for step in [load("managed_fields"), load("cel")].concat().concat() {
+        runner.send(&step);
+    }
+    let mut generated: Vec<_> = (0..MANAGED_FIELDS.len())
+        .map(|id| managed_fields(id, &mut rng))
+        .collect();
+    generated.extend([0, 1].map(|id| cel(id, &mut rng)));
+    for steps in generated {
+        assert!(
+            steps.iter().any(|step| runner.send(step)["code"] == 201),
+            "{}",
+            steps[0]
+        );
+    }
 }
 
 #[test]
@@ -161,7 +158,7 @@ fn managed_fields_match_kube_apiserver() {
     compare(
         "managed_fields",
         150,
-        scenarios(include_str!("managed_fields.yaml"), 100_000),
+        scenarios("managed_fields", 100_000, managed_fields),
     );
 }
 
@@ -173,7 +170,7 @@ fn managed_fields_match_the_recording() {
 #[test]
 #[ignore = "needs kube-apiserver: make compare-api"]
 fn cel_validation_matches_kube_apiserver() {
-    compare("cel", 50, scenarios(include_str!("cel.yaml"), 5_000));
+    compare("cel", 50, scenarios("cel", 5_000, cel));
 }
 
 #[test]

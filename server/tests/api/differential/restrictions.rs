@@ -3,16 +3,12 @@
 
 use serde_json::{Value, json};
 
-use super::{CRDS, Scenario, Step, compare, replay, step};
+use super::scenario::{Method, Scenario, Step, load};
+use super::{compare, recorded, replay};
 use crate::api::harness::Api;
 
-/// Returns a step that compares only the status code and the given response fields.
-fn partial_step(verb: &str, path: impl Into<String>, body: Value, fields: Vec<String>) -> Step {
-    Step {
-        fields: Some(fields),
-        ..step(verb, path, body)
-    }
-}
+/// kube-apiserver silently drops these fields (feature-gated or incomplete), whereas Holdfast rejects the update.
+const DROPPED: [&str; 3] = [".lifecycle.stopSignal", ".schedulingGroup", ".dataSource."];
 
 /// Returns copies of `value` that each set one missing field, at any depth, to its zero value, with the path of that
 /// field.
@@ -55,68 +51,52 @@ fn resolve<'a>(schemas: &'a Value, schema: &'a Value) -> &'a Value {
     }
 }
 
+/// Returns the scenarios of the file, and one for each unset field of the specs that are immutable.
 fn scenarios() -> Vec<Scenario> {
-    let key = rcgen::KeyPair::generate().unwrap();
-    let mut ca = rcgen::CertificateParams::default();
-    ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let certificate = json!(ca.self_signed(&key).unwrap().pem()).to_string();
-    let mut text = include_str!("restrictions.yaml").to_owned();
-    for (name, value) in [
-        ("$CERTIFICATE", &*certificate),
-        ("$DEFINITIONS", CRDS),
-        ("$PODS", "/api/v1/namespaces/default/pods"),
-        ("$SERVICES", "/api/v1/namespaces/default/services"),
-        (
-            "$CLAIMS",
-            "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims",
-        ),
-        (
-            "$BUNDLES",
-            "/apis/certificates.k8s.io/v1/clustertrustbundles",
-        ),
-    ] {
-        text = text.replace(name, value);
-    }
-    let file: Value = serde_saphyr::from_str(&text).unwrap();
-    let parse_step = |one: &Value| {
-        let fields = serde_json::from_value(one[3].clone()).unwrap_or_default();
-        let (verb, path) = (one[0].as_str().unwrap(), one[1].as_str().unwrap());
-        partial_step(verb, path, one[2].clone(), fields)
-    };
-    let scenarios = file["stories"].as_array().unwrap().iter();
-    let mut scenarios: Vec<Scenario> = scenarios
-        .map(|scenario| {
-            scenario
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(parse_step)
-                .collect()
-        })
-        .collect();
-
+    let resources = json!({ "requests": { "cpu": 1, "memory": "1Gi" }, "limits": { "cpu": 2, "memory": "1Gi" } });
+    let containers = json!([{ "name": "main", "image": "app", "resources": resources }]);
+    let pod = json!({ "automountServiceAccountToken": false, "securityContext": { "runAsNonRoot": true }, "containers": containers });
+    let claim = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } });
+    let job = json!({
+        "manualSelector": true, "selector": { "matchLabels": { "a": "b" } },
+        "template": { "metadata": { "labels": { "a": "b" } }, "spec": { "restartPolicy": "Never", "containers": containers } },
+    });
+    let set = json!({
+        "selector": job["selector"], "volumeClaimTemplates": [{ "metadata": { "name": "data" }, "spec": claim }],
+        "template": { "metadata": { "labels": { "a": "b" } }, "spec": { "containers": containers } },
+    });
+    let mutable_in_set = [
+        "template",
+        "updateStrategy",
+        "persistentVolumeClaimRetentionPolicy",
+    ];
     let schemas = &Api::shared().read("/openapi/v2")["definitions"];
-    for subject in file["immutable"].as_array().unwrap() {
-        let (path, object) = (subject["path"].as_str().unwrap(), &subject["object"]);
-        scenarios.push(vec![partial_step("POST", path, object.clone(), Vec::new())]);
-        let mut schema = schemas[subject["schema"].as_str().unwrap()].clone();
-        for name in subject["mutable"].as_array().into_iter().flatten() {
-            let properties = schema["properties"].as_object_mut().unwrap();
-            properties.remove(name.as_str().unwrap());
-        }
-        for (field, spec) in with_zero_values(schemas, &schema, &object["spec"]) {
-            let mut dropped = file["dropped"].as_array().unwrap().iter();
-            if dropped.any(|part| format!("{field}.").contains(part.as_str().unwrap())) {
-                continue;
+    let mut scenarios = load("restrictions");
+    for (prefix, group, kind, spec, mutable) in [
+        ("api", "core", "Pod", pod, &[][..]),
+        ("apis/batch", "batch", "Job", job, &[]),
+        ("apis/apps", "apps", "StatefulSet", set, &mutable_in_set),
+        ("api", "core", "PersistentVolumeClaim", claim, &[]),
+    ] {
+        let path = format!("/{prefix}/v1/namespaces/default/{}s", kind.to_lowercase());
+        let object = json!({ "metadata": { "name": "immutable" }, "spec": spec });
+        scenarios.push(vec![Step::new(Method::Post, &path, object).comparing(&[])]);
+        let mut schema = schemas[format!("io.k8s.api.{group}.v1.{kind}Spec")].clone();
+        schema["properties"]
+            .as_object_mut()
+            .unwrap()
+            .retain(|name, _| !mutable.contains(&&**name));
+        for (field, spec) in with_zero_values(schemas, &schema, &spec) {
+            if !DROPPED
+                .iter()
+                .any(|part| format!("{field}.").contains(part))
+            {
+                // The field manager only serves to identify the case in a failure message.
+                let path = format!("{path}/immutable?dryRun=All&fieldManager={field:.120}");
+                scenarios.push(vec![
+                    Step::new(Method::MergePatch, path, json!({ "spec": spec })).comparing(&[]),
+                ]);
             }
-            // The field manager only serves to identify the case in a failure message.
-            let path = format!("{path}/immutable?dryRun=All&fieldManager={field:.120}");
-            scenarios.push(vec![partial_step(
-                "MERGE",
-                path,
-                json!({ "spec": spec }),
-                Vec::new(),
-            )]);
         }
     }
     scenarios
@@ -130,5 +110,10 @@ fn write_restrictions_match_kube_apiserver() {
 
 #[test]
 fn write_restrictions_match_the_recording() {
+    assert_eq!(
+        scenarios().len(),
+        recorded::<Vec<Scenario>>("restrictions").len(),
+        "run `make compare-api RECORD=1`"
+    );
     replay("restrictions");
 }

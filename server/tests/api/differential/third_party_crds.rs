@@ -10,7 +10,8 @@ use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
 
-use super::{CRDS, compare, step};
+use super::scenario::{Method, Step};
+use super::{CRDS, compare};
 
 /// Go modules and their directories of CRDs and examples. The `DEFINITIONS` environment variable adds a directory.
 const MODULES: [(&str, &[&str]); 4] = [
@@ -127,7 +128,7 @@ fn third_party_crd_validation_matches_kube_apiserver() {
     let mut rng = StdRng::seed_from_u64(holdfast_testkit::seed());
     let mut scenarios = vec![
         crds.iter()
-            .map(|one| step("POST", CRDS, one.clone()))
+            .map(|one| Step::new(Method::Post, CRDS, one.clone()))
             .collect(),
     ];
     for spec in crds.iter().map(|one| &one["spec"]) {
@@ -158,7 +159,7 @@ fn third_party_crd_validation_matches_kube_apiserver() {
             object["apiVersion"] = json!(api_version);
             object["kind"] = spec["names"]["kind"].clone();
             object["metadata"] = json!({ "name": "one" });
-            scenarios.push(vec![step("POST", &path, object)]);
+            scenarios.push(vec![Step::new(Method::Post, &path, object)]);
         }
     }
     compare("third_party_crds", 0, scenarios);

@@ -1,9 +1,11 @@
 # CRDs with CEL validation rules, and objects for them. Used by `random_writes.rs`.
-
-stories:
-- - - POST
-    - $DEFINITIONS
-    - metadata: {name: gates.example.com}
+variables:
+  $CRDS: /apis/apiextensions.k8s.io/v1/customresourcedefinitions
+scenarios:
+- - method: POST
+    path: $CRDS
+    body:
+      metadata: {name: gates.example.com}
       spec:
         group: example.com
         scope: Namespaced
@@ -11,10 +13,11 @@ stories:
         versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]
 
 # This object predates the rules that it violates.
-- - [POST, "/apis/example.com/v1/namespaces/default/gates?fieldManager=a", {apiVersion: example.com/v1, kind: Gate, metadata: {name: old}, spec: {least: 1, most: 2, name: bad, words: [a, bad], ports: [{name: a, port: 9}]}}]
-  - - MERGE
-    - $DEFINITIONS/gates.example.com
-    - spec:
+- - {method: POST, path: "/apis/example.com/v1/namespaces/default/gates?fieldManager=a", body: {apiVersion: example.com/v1, kind: Gate, metadata: {name: old}, spec: {least: 1, most: 2, name: bad, words: [a, bad], ports: [{name: a, port: 9}]}}}
+  - method: MERGE_PATCH
+    path: $CRDS/gates.example.com
+    body:
+      spec:
         versions:
         - name: v1
           served: true
@@ -56,53 +59,7 @@ stories:
                         required: [name]
                         properties: {name: {type: string}, port: {type: integer}}
                         x-kubernetes-validations: [{rule: self.port < 9}, {rule: self.port >= oldSelf.port, message: may only grow}]
-- - [MERGE, "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", {spec: {most: 3}}]
-  - [MERGE, "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", {spec: {ports: [{name: b, port: 1}, {name: a, port: 9}]}}]
-  - [MERGE, "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", {spec: {words: [b, bad]}}]
-  - [MERGE, "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", {spec: {heavy: a}}]
-
-subjects:
-- plural: gates
-  parts: {one: ["", "", /status]}
-  object:
-    apiVersion: example.com/v1
-    kind: Gate
-    status?: {count: &number {one: [1, 1, 2, 2, 2, 3]}}
-    spec:
-      least?: *number
-      most?: *number
-      by-zero?: {one: [1, 1, 1, 1, 0, 2]}
-      name?: &text {one: [a, a, a, a, a, a, b, b, bad]}
-      fixed?: *text
-      either?: {one: [1, 1, 1, 1, 1, 0, a]}
-      wait?: {one: [1h, 90m, 1 day, 2d]}
-      words?: {some: [a, {one: [b, b, b, b, bad, much too long]}]}
-      labels?: {one: [{a: *text}, {a: a}, {a: a, b: *text}, {b: b}]}
-      set?: {some: [1, 2]}
-      ports?: {some: [{name: a, port: *number}, {name: b, port: 1}]}
-
-- definition:
-    metadata: {name: tries.example.com}
-    spec:
-      group: example.com
-      scope: Cluster
-      names: {plural: tries, kind: Try}
-      versions:
-      - name: v1
-        served: true
-        storage: true
-        schema:
-          openAPIV3Schema:
-            type: object
-            properties:
-              one:
-              - a: &ruled
-                  type: string
-                  maxLength?: {one: [10, 3000, 20000]}
-                  x-kubernetes-validations:
-                  - rule: {one: ["self != ''", self == oldSelf, self.contains(self), "self.matches('^[a-z]+(-[a-z]+)*$')", self, self.nope > 1, "self.find('(') == ''", "int('a') < 1", "self.includes('a')"]}
-                    messageExpression?: {one: ["'no'", "self + string(1)", "1", nope]}
-                    optionalOldSelf?: {one: [true, false]}
-              - a: {type: array, maxItems?: {one: [10, 1000]}, items: *ruled}
-              - a: {type: object, maxProperties?: 20, additionalProperties: *ruled}
-              - a: {type: integer, default: *number, x-kubernetes-validations: [{rule: self < 2}]}
+- - {method: MERGE_PATCH, path: "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", body: {spec: {most: 3}}}
+  - {method: MERGE_PATCH, path: "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", body: {spec: {ports: [{name: b, port: 1}, {name: a, port: 9}]}}}
+  - {method: MERGE_PATCH, path: "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", body: {spec: {words: [b, bad]}}}
+  - {method: MERGE_PATCH, path: "/apis/example.com/v1/namespaces/default/gates/old?fieldManager=a", body: {spec: {heavy: a}}}

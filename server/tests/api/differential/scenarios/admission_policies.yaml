@@ -1,0 +1,155 @@
+# Admission policies. The label `case` selects the bindings.
+variables:
+  $MAPS: /api/v1/namespaces/default/configmaps
+  $PODS: /api/v1/namespaces/default/pods
+  $POLICIES: /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies
+  $BINDINGS: /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings
+  $MUTATORS: /apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies
+  $MUTATOR_BINDINGS: /apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings
+anchors:
+  - &all {resourceRules: [{operations: ["*"], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"]}]}
+  - &writes {resourceRules: [{operations: [CREATE, UPDATE], apiGroups: [""], apiVersions: [v1], resources: [configmaps, pods]}]}
+compare: [/reason, warnings, /message]
+scenarios:
+- - {method: POST, path: $MAPS, body: {metadata: {name: five, labels: {limit: "yes"}}, data: {max: "5"}}}
+  - {method: POST, path: $MAPS, body: {metadata: {name: nine, labels: {limit: "no"}}, data: {max: "9"}}}
+  - {method: POST, path: $MAPS, body: {metadata: {name: old, labels: {case: old}}, data: {a: b}}}
+  - {method: POST, path: /api/v1/namespaces, body: {metadata: {name: other, labels: {tier: gold}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: messages}, spec: {matchConstraints: *all, validations: [{expression: "object.data.a != '1'"}, {expression: "object.data.a != '2'", message: " two ", reason: Forbidden}, {expression: "object.data.a != '3'", messageExpression: "'is ' + object.data.a", reason: RequestEntityTooLarge}, {expression: "object.data.a != '4'", message: fallback, messageExpression: "string(object.missing)"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: messages}, spec: {policyName: messages, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: messages}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: ignored}, spec: {matchConstraints: *all, failurePolicy: Ignore, validations: [{expression: "object.data.a == '1'"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: ignored}, spec: {policyName: ignored, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: ignored}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: warn}, spec: {matchConstraints: *all, validations: [{expression: "false", message: first}, {expression: "object.missing == 1"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: warn}, spec: {policyName: warn, validationActions: [Warn, Audit], matchResources: {objectSelector: {matchLabels: {case: warn}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: old}, spec: {matchConstraints: *all, validations: [{expression: "oldObject == null || object != null && object.data == oldObject.data", messageExpression: "request.operation + ' ' + request.name + ' ' + string(request.options.kind)"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: old}, spec: {policyName: old, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: old}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: request}, spec: {matchConstraints: *all, validations: [{expression: "false", messageExpression: "[request.kind.kind, request.resource.resource, request.?namespace.orValue('-'), request.?subResource.orValue('-'), string(request.dryRun), namespaceObject == null ? 'null' : namespaceObject.metadata.?labels.tier.orValue('none'), string('system:masters' in request.userInfo.groups)].join(' ')"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: request}, spec: {policyName: request, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: request}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: variables}, spec: {matchConstraints: *all, variables: [{name: broken, expression: object.missing}, {name: size, expression: int(object.data.size)}, {name: sizes, expression: "[1, 2].map(x, x * variables.size)"}], validations: [{expression: "variables.size != 0 || variables.broken == 1"}, {expression: "[3].all(y, variables.sizes.all(x, x < y))", messageExpression: "'too large: ' + string(variables.sizes[1])"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: variables}, spec: {policyName: variables, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: variables}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: conditions}, spec: {matchConstraints: *all, matchConditions: [{name: a, expression: "object.data.a == '1'"}, {name: b, expression: "object.data.b == '1'"}], validations: [{expression: "false"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: conditions}, spec: {policyName: conditions, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: conditions}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: authorizer}, spec: {matchConstraints: *all, variables: [{name: other, expression: "authorizer.serviceAccount('default', 'default').group('').resource('secrets').namespace('default').name('a').check('get').allowed()"}, {name: own, expression: "authorizer.requestResource.subresource('status').check('patch').allowed() && !authorizer.path('/healthz').check('get').errored()"}], validations: [{expression: "variables.other == variables.own"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: authorizer}, spec: {policyName: authorizer, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: authorizer}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: costly}, spec: {matchConstraints: *all, validations: [{expression: "[1, 2, 3].all(x, authorizer.path('/' + string(x)).check('get').allowed())"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: costly}, spec: {policyName: costly, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: costly}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: audit}, spec: {matchConstraints: *all, auditAnnotations: [{key: a, valueExpression: "string(object.data.a)"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: audit}, spec: {policyName: audit, validationActions: [Audit], matchResources: {objectSelector: {matchLabels: {case: audit}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: named}, spec: {matchConstraints: *all, paramKind: {apiVersion: v1, kind: ConfigMap}, validations: [{expression: "int(object.data.size) <= int(params.data.max)", messageExpression: "'over the limit of ' + params.metadata.name"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: named}, spec: {policyName: named, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: named}}}, paramRef: {name: five, parameterNotFoundAction: Deny}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: fixed}, spec: {matchConstraints: *all, paramKind: {apiVersion: v1, kind: ConfigMap}, validations: [{expression: "int(object.data.size) <= int(params.data.max)", messageExpression: "'over the limit of ' + params.metadata.name"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: fixed}, spec: {policyName: fixed, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: fixed}}}, paramRef: {name: nine, namespace: default, parameterNotFoundAction: Deny}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: selected}, spec: {matchConstraints: *all, paramKind: {apiVersion: v1, kind: ConfigMap}, validations: [{expression: "int(object.data.size) <= int(params.data.max)", messageExpression: "'over the limit of ' + params.metadata.name"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: selected}, spec: {policyName: selected, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: selected}}}, paramRef: {selector: {matchLabels: {limit: "yes"}}, parameterNotFoundAction: Allow}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: unbound}, spec: {matchConstraints: *all, paramKind: {apiVersion: v1, kind: ConfigMap}, validations: [{expression: "int(object.data.size) <= int(params.data.max)", messageExpression: "'over the limit of ' + params.metadata.name"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: unbound}, spec: {policyName: unbound, validationActions: [Deny], matchResources: {objectSelector: {matchLabels: {case: unbound}}}}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: names}, spec: {matchConstraints: {namespaceSelector: {matchLabels: {tier: gold}}, resourceRules: [{operations: [CREATE], apiGroups: [""], apiVersions: [v1], resources: [secrets]}], excludeResourceRules: [{operations: ["*"], apiGroups: ["*"], apiVersions: ["*"], resources: ["*"], resourceNames: [excluded]}]}, validations: [{expression: "false"}]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: names}, spec: {policyName: names, validationActions: [Deny]}}}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: dangling}, spec: {policyName: missing, validationActions: [Deny]}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: apply}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, variables: [{name: image, expression: "'proxy:' + object.metadata.name"}], mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{metadata: Object.metadata{labels: {'added': 'yes'}}, spec: Object.spec{?hostname: optional.none(), activeDeadlineSeconds: 5, initContainers: [Object.spec.initContainers{name: 'proxy', image: variables.image}]}}"}}, {patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{spec: Object.spec{containers: object.spec.containers.map(c, Object.spec.containers{name: c.name, workingDir: object.spec.initContainers[0].imagePullPolicy})}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: apply}, spec: {policyName: apply, matchResources: {objectSelector: {matchLabels: {case: apply}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: atomic}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{spec: Object.spec{containers: [Object.spec.containers{name: 'main', args: ['a']}]}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: atomic}, spec: {policyName: atomic, matchResources: {objectSelector: {matchLabels: {case: atomic}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: unknown}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{unknown: 1}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: unknown}, spec: {policyName: unknown, matchResources: {objectSelector: {matchLabels: {case: unknown}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: patch}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{op: 'test', path: '/data/a', value: '1'}, JSONPatch{op: 'add', path: '/metadata/labels/' + jsonpatch.escapeKey('a.io/b'), value: 'c'}, JSONPatch{op: 'move', from: '/data/a', path: '/data/b'}]"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: patch}, spec: {policyName: patch, matchResources: {objectSelector: {matchLabels: {case: patch}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: inapplicable}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{op: 'remove', path: '/data/a'}]"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: inapplicable}, spec: {policyName: inapplicable, matchResources: {objectSelector: {matchLabels: {case: inapplicable}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: failing}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, matchConditions: [{name: a, expression: "object.data.a == '1'"}], mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{data: {'b': object.data.c}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: failing}, spec: {policyName: failing, matchResources: {objectSelector: {matchLabels: {case: failing}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: lenient}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, failurePolicy: Ignore, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{data: {'b': object.missing}}"}}, {patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{data: {'c': 'd'}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: lenient}, spec: {policyName: lenient, matchResources: {objectSelector: {matchLabels: {case: lenient}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: params}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, paramKind: {apiVersion: v1, kind: ConfigMap}, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{data: {'max': params.data.max}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: params}, spec: {policyName: params, matchResources: {objectSelector: {matchLabels: {case: params}}}, paramRef: {name: five, parameterNotFoundAction: Deny}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: again}, spec: {matchConstraints: *writes, reinvocationPolicy: IfNeeded, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{data: {'trace': object.data.trace + 'a'}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: again}, spec: {policyName: again, matchResources: {objectSelector: {matchLabels: {case: again}}}}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: once}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{data: {'trace': object.data.trace + 'b'}}"}}]}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: once}, spec: {policyName: once, matchResources: {objectSelector: {matchLabels: {case: once}}}}}}
+
+# Validating policies.
+- - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: messages}}, data: {a: "0"}}, compare: [/details]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: messages}}, data: {a: "1"}}, compare: [/details]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: messages}}, data: {a: "2"}}, compare: [/details]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: messages}}, data: {a: "3"}}, compare: [/details]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: messages}}, data: {a: "4"}}, compare: [/details]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: messages}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: ignored}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: ignored}}, data: {a: "2"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: warn}}}}
+  - {method: MERGE_PATCH, path: $MAPS/old, body: {data: {a: c}}}
+  - {method: MERGE_PATCH, path: $MAPS/old, body: {metadata: {annotations: {a: b}}}}
+  - {method: DELETE, path: $MAPS/old}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: request}}}}
+  - {method: POST, path: "/api/v1/namespaces/other/configmaps?dryRun=All", body: {metadata: {name: a, labels: {case: request}}}}
+  - {method: POST, path: "/api/v1/nodes?dryRun=All", body: {metadata: {name: a, labels: {case: request}}}}
+  - {method: POST, path: "/api/v1/namespaces?dryRun=All", body: {metadata: {name: a, labels: {case: request}}}}
+  - {method: POST, path: "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations?dryRun=All", body: {metadata: {name: a, labels: {case: request}}}}
+  - {method: POST, path: "$BINDINGS?dryRun=All", body: {metadata: {name: a, labels: {case: request}}, spec: {policyName: a, validationActions: [Deny]}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: variables}}, data: {size: "0"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: variables}}, data: {size: "1"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: variables}}, data: {size: "2"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: conditions}}, data: {a: "1", b: "1"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: conditions}}, data: {b: "2"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: conditions}}, data: {b: "1"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: conditions}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: authorizer}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: costly}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: audit}}, data: {a: b}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: audit}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: named}}, data: {size: "5"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: named}}, data: {size: "7"}}}
+  - {method: POST, path: "/api/v1/namespaces/other/configmaps?dryRun=All", body: {metadata: {name: a, labels: {case: named}}, data: {size: "10"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: fixed}}, data: {size: "5"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: fixed}}, data: {size: "7"}}}
+  - {method: POST, path: "/api/v1/namespaces/other/configmaps?dryRun=All", body: {metadata: {name: a, labels: {case: fixed}}, data: {size: "10"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: selected}}, data: {size: "5"}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: selected}}, data: {size: "7"}}}
+  - {method: POST, path: "/api/v1/namespaces/other/configmaps?dryRun=All", body: {metadata: {name: a, labels: {case: selected}}, data: {size: "10"}}}
+  - {method: POST, path: "/api/v1/nodes?dryRun=All", body: {metadata: {name: a, labels: {case: named}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: unbound}}, data: {size: "1"}}, ignore: [/message]}
+  - {method: POST, path: /api/v1/namespaces/other/secrets, body: {metadata: {name: a}}}
+  - {method: POST, path: /api/v1/namespaces/other/secrets, body: {metadata: {name: excluded}}}
+  - {method: POST, path: /api/v1/namespaces/default/secrets, body: {metadata: {name: a}}}
+  # Mutating policies.
+  - {method: POST, path: "$PODS?dryRun=All", body: {metadata: {name: a, labels: {case: apply}}, spec: {automountServiceAccountToken: false, containers: [{name: main, image: app}]}}, compare: [/spec, /metadata/labels]}
+  - {method: POST, path: "$PODS?dryRun=All", body: {metadata: {name: a, labels: {case: atomic}}, spec: {automountServiceAccountToken: false, containers: [{name: main, image: app}]}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: unknown}}}, ignore: [/message]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: patch}}, data: {a: "1"}}, compare: [/data, /metadata/labels]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: patch}}, data: {a: "2"}}, compare: [/data, /metadata/labels]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: inapplicable}}}, ignore: [/message]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: failing}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: failing}}, data: {a: "1"}}, compare: [/details]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: failing}}, data: {a: "2"}}, compare: [/data]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: lenient}}}, compare: [/data]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: params}}}, compare: [/data]}
+  - {method: POST, path: "/api/v1/namespaces/other/configmaps?dryRun=All", body: {metadata: {name: a, labels: {case: params}}}}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: again}}, data: {trace: ""}}, compare: [/data]}
+  - {method: POST, path: "$MAPS?dryRun=All", body: {metadata: {name: a, labels: {case: once}}, data: {trace: ""}}, compare: [/data]}
+  # Invalid policies and bindings.
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "object.a"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "params.a == 1"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "request.unknown == 1"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "variables.a == 1"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, variables: [{name: a, expression: variables.b}, {name: b, expression: "1"}], validations: [{expression: "variables.b == ''"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "true", messageExpression: "1"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "true", messageExpression: "string(authorizer.path('/').check('get').allowed())"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, auditAnnotations: [{key: a, valueExpression: "1"}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "true", message: "a\nb", reason: Other}]}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, failurePolicy: Fail}}}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "Object{a: 1} == null"}]}}, ignore: [/message], compare: [/details/causes/0/field]}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, validations: [{expression: "1 +"}]}}, ignore: [/message], compare: [/details/causes/0/field]}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, variables: [{name: a-b, expression: "1"}], validations: [{expression: "true"}]}}, ignore: [/message], compare: [/details/causes/0/field]}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, variables: [{name: a, expression: "true"}], matchConditions: [{name: a, expression: variables.a}], validations: [{expression: "true"}]}}, ignore: [/message], compare: [/details/causes/0/field]}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, paramKind: {apiVersion: a/b/c}, validations: [{expression: "true"}]}}, ignore: [/message], compare: [/details/causes/0/field]}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: *all, auditAnnotations: [{key: a, valueExpression: "'a'"}, {key: a, valueExpression: " "}]}}, ignore: [/message], compare: [/details/causes/0/field]}
+  - {method: POST, path: $POLICIES, body: {metadata: {name: invalid}, spec: {matchConstraints: {}, validations: [{expression: "true"}]}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: invalid}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "{'a': 1}"}}]}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: invalid}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "JSONPatch{op: 'add'}"}}]}}}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: invalid}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{other: 1}]"}}]}}, ignore: [/message]}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: invalid}, spec: {matchConstraints: *writes, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch}]}}, ignore: [/message], compare: [/details/causes/0/field, /details/causes/1/field]}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: invalid}, spec: {matchConstraints: *writes}}, ignore: [/message], compare: [/details/causes/0/field, /details/causes/1/field]}
+  - {method: POST, path: $MUTATORS, body: {metadata: {name: invalid}, spec: {reinvocationPolicy: Never, matchConstraints: {resourceRules: [{operations: [DELETE], apiGroups: [""], apiVersions: [v1], resources: [pods]}]}, mutations: [{patchType: ApplyConfiguration, applyConfiguration: {expression: "Object{}"}}]}}, ignore: [/message], compare: [/details/causes/0/message]}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: invalid}, spec: {policyName: a, validationActions: [Deny, Warn, Deny]}}, ignore: [/message], compare: [/details/causes/0/field, /details/causes/1/field]}
+  - {method: POST, path: $BINDINGS, body: {metadata: {name: invalid}, spec: {policyName: a, validationActions: [Deny], paramRef: {}}}}
+  - {method: POST, path: $MUTATOR_BINDINGS, body: {metadata: {name: invalid}, spec: {policyName: a, paramRef: {name: a, selector: {}, parameterNotFoundAction: Deny}}}}
