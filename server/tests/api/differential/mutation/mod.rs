@@ -88,6 +88,8 @@ struct Session<'a> {
     generator: Generator<'a>,
     /// How long the controllers in the server may take to react to a write.
     settle_time: Duration,
+    /// One in this many mutations is sent.
+    stride: usize,
     outcomes: Outcomes,
 }
 
@@ -257,7 +259,7 @@ impl Session<'_> {
         } else {
             json!({})
         };
-        for case in cases {
+        for case in cases.step_by(self.stride) {
             let mut body = body.clone();
             case.apply(&mut body);
             let outcome = Outcome::new(&self.call(method, &path, &body), &baseline);
@@ -284,13 +286,14 @@ impl Session<'_> {
 
 type Method = fn(String, &Value) -> crate::api::http_client::Request;
 
-fn outcomes_of(endpoint: &str, settle_time: Duration) -> Outcomes {
+fn outcomes_of(endpoint: &str, settle_time: Duration, stride: usize) -> Outcomes {
     let definitions = cases::definitions();
     let mut session = Session {
         endpoint: endpoint.to_owned(),
         connection: Connection::open(endpoint).unwrap(),
         generator: Generator::new(&definitions),
         settle_time,
+        stride,
         outcomes: Outcomes::new(),
     };
     for seed in seeds() {
@@ -305,16 +308,18 @@ fn outcomes_of(endpoint: &str, settle_time: Duration) -> Outcomes {
     session.outcomes
 }
 
-/// Sends all requests to Holdfast. Fails unless the differences from `expected` are those in `differences.txt`.
-fn check(expected: &Outcomes) {
+/// Sends the requests to Holdfast. Fails unless the differences from `expected` are those in `differences.txt`.
+fn check(expected: &Outcomes, stride: usize) {
     let api = Api::start();
-    let actual = outcomes_of(&api.endpoint, Duration::ZERO);
+    let actual = outcomes_of(&api.endpoint, Duration::ZERO, stride);
     let (mut found, mut report) = (BTreeSet::new(), String::new());
     for (title, expected) in expected {
         let is_seed = title.ends_with("/ seed") && !expected.is_accepted();
         let difference = actual
             .get(title)
-            .map_or(Some("unsent"), |actual| expected.difference(actual));
+            .map_or((stride == 1).then_some("unsent"), |actual| {
+                expected.difference(actual)
+            });
         if let Some(difference) = difference.or(is_seed.then_some("invalid")) {
             found.insert(format!("{difference} {title}"));
             writeln!(
@@ -366,7 +371,7 @@ fn check(expected: &Outcomes) {
         .filter(|(index, _)| !matched.contains(index))
         .collect();
     assert!(
-        obsolete.is_empty(),
+        stride > 1 || obsolete.is_empty(),
         "remove from differences.txt: {obsolete:#?}"
     );
     let unrecorded: Vec<_> = actual
@@ -384,15 +389,15 @@ fn check(expected: &Outcomes) {
 #[ignore = "needs kube-apiserver: make compare-api"]
 fn mutated_objects_match_kube_apiserver() {
     let upstream = Upstream::start_with("--allow-privileged=true");
-    let expected = outcomes_of(&upstream.endpoint, Duration::from_secs(2));
+    let expected = outcomes_of(&upstream.endpoint, Duration::from_secs(2), 1);
     drop(upstream);
     save_recording("mutations", &expected);
-    check(&expected);
+    check(&expected, 1);
 }
 
 #[test]
 fn mutated_objects_match_the_recording() {
-    check(&recorded("mutations"));
+    check(&recorded("mutations"), holdfast_testkit::repetitions(7, 1));
 }
 
 #[test]
