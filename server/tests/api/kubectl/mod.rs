@@ -23,13 +23,12 @@
 //! ```
 //!
 //! Expected output is compared literally, with these exceptions. A run of two or more spaces matches any such run,
-//! since column widths vary. `<age>`, `<rv>`, `<uid>`, `<time>`, `<ip>`, `<port>`, `<rng>` and `<any>` match text
+//! since column widths vary. `<age>`, `<rv>`, `<uid>`, `<time>`, `<ip>`, `<port>`, `<random>` and `<any>` match text
 //! that varies between runs. A line enclosed in `/` is a regex. The line `...` matches any number of lines.
 
 mod case;
 mod expected;
 mod run;
-mod table;
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -61,24 +60,16 @@ fn start(members: usize) -> (Cluster, Target) {
     (cluster, target)
 }
 
-/// Cases that run only if `CASES` selects them.
-const KNOWN_FAILURES: &str = include_str!("known_failures.txt");
-
-fn is_known_failure(case: &Case) -> bool {
-    KNOWN_FAILURES.lines().any(|title| title == case.title())
-}
-
 /// Runs the selected cases and panics with all failures. `shard` (0 or 1) selects half of the cases, so that each runs
-/// once, on either one node or three. With `EXPLORE` or `CASES` set, every case runs on both.
+/// once, on either one node or three. With `LONG` or `CASES` set, every case runs on both.
 fn run_cases(target: &Target, shard: usize) {
-    let run_all = ["CASES", "EXPLORE"]
+    let run_all = ["CASES", "LONG"]
         .iter()
         .any(|name| std::env::var_os(name).is_some());
     let filter_text = std::env::var("CASES").unwrap_or_default();
     let cases: Vec<Case> = case::all()
         .into_iter()
         .filter(|case| case.title().contains(&filter_text))
-        .filter(|case| !filter_text.is_empty() || !is_known_failure(case))
         .enumerate()
         .filter(|(index, _)| run_all || index % 2 == shard)
         .map(|(_, case)| case)
@@ -119,9 +110,6 @@ fn kubectl_works_with_one_node() {
         .unwrap_or_else(|poisoned| poisoned.into_inner());
     let (_cluster, target) = start(1);
     run_cases(&target, 0);
-    if std::env::var_os("CASES").is_none() {
-        table::compare(&case::all(), is_known_failure);
-    }
 }
 
 #[test]
