@@ -1,6 +1,6 @@
 //! Table-driven tests: small edits to valid objects, each with the complete list of expected errors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 
@@ -9,17 +9,31 @@ use crate::json::Map;
 use crate::scheme::api_resource::Scheme;
 use crate::scheme::defaulting;
 
-const CASES: &str = include_str!("cases.yaml");
+const CASES: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/src/validation/tests/cases.yaml"
+);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Case {
     /// Values by path, such as `spec/ports/0/name`. Null removes a field or item.
     set: Map,
-    /// `change` for an update, `status` for a status update, or empty for a create.
     #[serde(default)]
-    r#as: String,
+    operation: Operation,
+    /// Validates the object without applying defaults, which would hide some errors.
+    #[serde(default)]
+    without_defaults: bool,
     errors: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Operation {
+    #[default]
+    Create,
+    Update,
+    UpdateStatus,
 }
 
 /// Sets the value at a path, creating missing parents.
@@ -56,7 +70,9 @@ fn put(object: &mut Value, path: &str, value: &Value) {
 
 #[test]
 fn invalid_fields_return_upstream_errors() {
-    let cases: BTreeMap<String, Vec<Case>> = serde_saphyr::from_str(CASES).unwrap();
+    let cases: BTreeMap<String, Vec<Case>> =
+        serde_saphyr::from_str(&std::fs::read_to_string(CASES).unwrap()).unwrap();
+    let mut unused: BTreeSet<_> = cases.keys().collect();
     let mut failures = Vec::new();
     for mut valid in valid_objects() {
         let version = valid["apiVersion"].as_str().unwrap();
@@ -65,7 +81,6 @@ fn invalid_fields_return_upstream_errors() {
         let Some(resource) = Scheme::builtin().find_kind(group, version, name) else {
             continue;
         };
-        defaulting::set_defaults(resource, &mut valid);
         if resource.needs_version {
             valid["metadata"]["resourceVersion"] = json!("1");
         }
@@ -73,21 +88,36 @@ fn invalid_fields_return_upstream_errors() {
             "" => resource.kind.clone(),
             group => format!("{group}/{}", resource.kind),
         };
-        for case in cases.get(&title).into_iter().flatten() {
+        unused.remove(&title);
+        for (index, case) in cases.get(&title).into_iter().flatten().enumerate() {
+            let set_defaults = |object: &mut Value| {
+                if !case.without_defaults {
+                    defaulting::set_defaults(resource, object);
+                }
+            };
+            let mut valid = valid.clone();
+            set_defaults(&mut valid);
             let mut object = valid.clone();
             for (path, value) in &case.set {
                 put(&mut object, path, value);
             }
-            defaulting::set_defaults(resource, &mut object);
-            let errors = match case.r#as.as_str() {
-                "change" => validate_update(resource, &object, &valid, ""),
-                "status" => validate_update(resource, &object, &valid, "status"),
-                _ => validate_create(resource, &object),
+            set_defaults(&mut object);
+            let errors = match case.operation {
+                Operation::Update => validate_update(resource, &object, &valid, ""),
+                Operation::UpdateStatus => validate_update(resource, &object, &valid, "status"),
+                Operation::Create => validate_create(resource, &object),
             };
             if lines(&errors) != case.errors {
-                failures.push(format!("{title} {case:#?} but {:#?}", lines(&errors)));
+                failures.push(format!(
+                    "{title}[{index}] {case:#?} but {:#?}",
+                    lines(&errors)
+                ));
             }
         }
     }
+    assert!(
+        unused.is_empty(),
+        "no valid object has these kinds: {unused:?}"
+    );
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

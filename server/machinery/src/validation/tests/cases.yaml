@@ -3,6 +3,7 @@ Namespace:
   - {set: {spec/finalizers/0: "/x"}, errors: ["spec.finalizers[0]: Invalid value: \"/x\": prefix part must be non-empty"]}
   - {set: {spec/finalizers/0: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.finalizers[0]: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes","spec.finalizers[0]: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name is neither a standard finalizer name nor is it fully qualified"]}
 ConfigMap:
+  - {set: {data: {"b": "x", "..": "y"}}, errors: ["data[..]: Invalid value: \"..\": must not be '..'", "data[b]: Invalid value: \"b\": duplicate of key present in binaryData"]}
   - {set: {binaryData: {"..":"web"}}, errors: ["binaryData[..]: Invalid value: \"..\": must not be '..'"]}
   - {set: {binaryData: {".":"500m"}}, errors: ["binaryData[.]: Invalid value: \".\": must not be '.'"]}
   - {set: {binaryData: {"":"500m"}}, errors: ["binaryData[]: Invalid value: \"\": a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"]}
@@ -10,14 +11,38 @@ ConfigMap:
   - {set: {data: {".":"Recycle"}}, errors: ["data[.]: Invalid value: \".\": must not be '.'"]}
   - {set: {binaryData: {"a":"500m"}, data: {"a":"50%"}}, errors: ["data[a]: Invalid value: \"a\": duplicate of key present in binaryData"]}
 Secret:
+  - {set: {type: "kubernetes.io/dockercfg", data/.dockercfg: "WzFd"}, errors: ["data[.dockercfg]: Invalid value: \"<secret contents redacted>\": json: cannot unmarshal array into Go value of type map[string]interface {}"]}
+  - {set: {type: "mine"}, operation: update, errors: ["type: Invalid value: \"mine\": field is immutable"]}
   - {set: {stringData: {"..":"xxxxxxxxxxxxxxxx"}}, errors: ["data[..]: Invalid value: \"..\": must not be '..'"]}
   - {set: {stringData: {".":"example.com/a"}}, errors: ["data[.]: Invalid value: \".\": must not be '.'"]}
   - {set: {type: "kubernetes.io/dockerconfigjson"}, errors: ["data[.dockerconfigjson]: Required value"]}
   - {set: {data: {"a[1].b":"b"}}, errors: ["data[a[1].b]: Invalid value: \"a[1].b\": a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')","data[a[1].b]: Invalid value: \"<secret contents redacted>\": illegal base64 data"]}
   - {set: {data: {"cpu":"-1"}}, errors: ["data[cpu]: Invalid value: \"<secret contents redacted>\": illegal base64 data"]}
   - {set: {stringData: {"spec.podCIDRs[0]":"500m"}}, errors: ["data[spec.podCIDRs[0]]: Invalid value: \"spec.podCIDRs[0]\": a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or 'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"]}
-  - {set: {type: "address"}, as: change, errors: ["type: Invalid value: \"address\": field is immutable"]}
+  - {set: {type: "address"}, operation: update, errors: ["type: Invalid value: \"address\": field is immutable"]}
 Pod:
+  - {set: {spec/containers: []}, errors: ["spec.containers: Required value"]}
+  - {set: {spec/containers/0/name: "Web", spec/containers/0/image: null}, errors: ["spec.containers[0].name: Invalid value: \"Web\": a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?')", "spec.containers[0].image: Required value"]}
+  - {set: {spec/initContainers/0/name: "web"}, errors: ["spec.initContainers[0].name: Duplicate value: \"web\""]}
+  - {set: {spec/containers/0/image: " a"}, errors: ["spec.containers[0].image: Invalid value: \" a\": must not have leading or trailing whitespace"]}
+  - {set: {spec/containers/0/volumeMounts/0/name: "none"}, errors: ["spec.containers[0].volumeMounts[0].name: Not found: \"none\""]}
+  - {set: {spec/volumes/1/name: "config"}, errors: ["spec.volumes[1].name: Duplicate value: \"config\""]}
+  - {set: {spec/containers/0/volumeDevices: [{"name": "config", "devicePath": "/dev/a"}]}, errors: ["spec.containers[0].volumeDevices[0].name: Invalid value: \"config\": can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode", "spec.containers[0].volumeMounts[0].name: Invalid value: \"config\": must not already exist in volumeDevices", "spec.containers[0].volumeDevices[0].name: Invalid value: \"config\": must not already exist in volumeMounts"]}
+  - {set: {spec/containers/0/resources/claims: [{"name": "gpu"}]}, errors: ["spec.containers[0].resources.claims[0]: Not found: \"gpu\": must be one of the names in pod.spec.resourceClaims which is empty"]}
+  - {set: {spec/containers/0/ports: [{"name": "80", "containerPort": 0, "protocol": "TCP"}, {"containerPort": 70000, "protocol": "ICMP", "hostPort": 5}, {"containerPort": 1, "protocol": "ICMP", "hostPort": 5}], spec/containers/0/livenessProbe: null}, errors: ["spec.containers[0].ports[0].name: Invalid value: \"80\": must contain at least one letter (a-z)", "spec.containers[0].ports[0].containerPort: Required value", "spec.containers[0].ports[1].containerPort: Invalid value: 70000: must be between 1 and 65535, inclusive", "spec.containers[0].ports[1].protocol: Unsupported value: \"ICMP\": supported values: \"SCTP\", \"TCP\", \"UDP\"", "spec.containers[0].ports[2].protocol: Unsupported value: \"ICMP\": supported values: \"SCTP\", \"TCP\", \"UDP\"", "spec.containers[0].ports[2].hostPort: Duplicate value: \"ICMP//5\""]}
+  - {set: {spec/containers/0/env: [{"name": "A=B"}, {"value": "x"}, {"name": "C", "value": "x", "valueFrom": {"fieldRef": {"fieldPath": "spec.x"}}}, {"name": "D", "valueFrom": {}}]}, errors: ["spec.containers[0].env[0].name: Invalid value: \"A=B\": a valid environment variable name must consist only of printable ASCII characters other than '='", "spec.containers[0].env[1].name: Required value", "spec.containers[0].env[2].valueFrom.fieldRef.fieldPath: Unsupported value: \"spec.x\": supported values: \"metadata.name\", \"metadata.namespace\", \"metadata.uid\", \"spec.nodeName\", \"spec.serviceAccountName\", \"status.hostIP\", \"status.hostIPs\", \"status.podIP\", \"status.podIPs\"", "spec.containers[0].env[2].valueFrom: Invalid value: \"\": may not be specified when `value` is not empty", "spec.containers[0].env[3].valueFrom: Invalid value: \"\": must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"]}
+  - {set: {spec/containers/0/imagePullPolicy: "Sometimes", spec/containers/0/livenessProbe: {"periodSeconds": -1, "successThreshold": 2}, spec/containers/0/lifecycle/preStop/sleep/seconds: 31}, errors: ["spec.containers[0].imagePullPolicy: Unsupported value: \"Sometimes\": supported values: \"Always\", \"IfNotPresent\", \"Never\"", "spec.containers[0].lifecycle.preStop.sleep: Invalid value: 31: must be non-negative and less than terminationGracePeriodSeconds (30)", "spec.containers[0].livenessProbe: Required value: must specify a handler type", "spec.containers[0].livenessProbe.periodSeconds: Invalid value: -1: must be greater than or equal to 0", "spec.containers[0].livenessProbe.successThreshold: Invalid value: 2: must be 1"]}
+  - {set: {spec/initContainers/0/livenessProbe: {"exec": {"command": ["a"]}}}, errors: ["spec.initContainers[0].livenessProbe: Forbidden: may not be set for init containers without restartPolicy=Always"]}
+  - {set: {spec/restartPolicy: "Often", spec/dnsPolicy: "None", spec/nodeSelector: {"a b": "c"}, spec/activeDeadlineSeconds: 0, spec/hostname: "a.b"}, errors: ["spec.restartPolicy: Unsupported value: \"Often\": supported values: \"Always\", \"OnFailure\", \"Never\"", "spec.nodeSelector: Invalid value: \"a b\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')", "spec.dnsConfig: Required value: must provide `dnsConfig` when `dnsPolicy` is None", "spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive", "spec.hostname: Invalid value: \"a.b\": must not contain dots"]}
+  - {set: {spec/tolerations: [{"operator": "Equal"}, {"key": "a", "operator": "Exists", "value": "b"}, {"key": "a", "effect": "No", "tolerationSeconds": 1}]}, errors: ["spec.tolerations[0].operator: Invalid value: \"Equal\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"", "spec.tolerations[1].operator: Invalid value: \"b\": value must be empty when `operator` is 'Exists'", "spec.tolerations[2].effect: Invalid value: \"No\": effect must be 'NoExecute' when `tolerationSeconds` is set", "spec.tolerations[2].effect: Unsupported value: \"No\": supported values: \"NoSchedule\", \"PreferNoSchedule\", \"NoExecute\""]}
+  - {set: {spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution/nodeSelectorTerms: [], spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution/0/weight: 101, spec/topologySpreadConstraints/0/maxSkew: 0, spec/topologySpreadConstraints/0/whenUnsatisfiable: "Cry"}, errors: ["spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms: Required value: must have at least one node selector term", "spec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight: Invalid value: 101: must be in the range 1-100", "spec.topologySpreadConstraints[0].maxSkew: Invalid value: 0: must be greater than zero", "spec.topologySpreadConstraints[0].whenUnsatisfiable: Unsupported value: \"Cry\": supported values: \"DoNotSchedule\", \"ScheduleAnyway\""]}
+  - {set: {spec/ephemeralContainers: [{"name": "e", "image": "e"}]}, errors: ["spec.ephemeralContainers: Forbidden: cannot be set on create"]}
+  - {set: {spec/containers/0/image: "nginx:2"}, operation: update, errors: []}
+  - {set: {spec/activeDeadlineSeconds: 10}, operation: update, errors: []}
+  - {set: {spec/tolerations/0/tolerationSeconds: 5}, operation: update, errors: []}
+  - {set: {spec/nodeName: "node"}, operation: update, errors: ["spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n- nodeName: null\n+ nodeName: \"node\"\n"]}
+  - {set: {spec/tolerations: null}, operation: update, errors: ["spec.tolerations: Forbidden: existing toleration can not be modified except its tolerationSeconds"]}
+  - {set: {spec/schedulingGates: [{"name": "g"}]}, operation: update, errors: ["spec.schedulingGates[0].name: Forbidden: only deletion is allowed, but found new scheduling gate 'g'"]}
   - {set: {spec/volumes/0: {"name":"files","downwardAPI":{"items":[{"path":"a"}]}}, spec/containers/0/volumeMounts: null}, errors: ["spec.volumes[0].downwardAPI.items[0]: Required value: one of fieldRef and resourceFieldRef is required"]}
   - {set: {spec/activeDeadlineSeconds: 0}, errors: ["spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive"]}
   - {set: {spec/affinity/nodeAffinity/preferredDuringSchedulingIgnoredDuringExecution/0: {}}, errors: ["spec.affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight: Invalid value: 0: must be in the range 1-100"]}
@@ -62,7 +87,7 @@ Pod:
   - {set: {spec/containers/0/volumeMounts/0/subPath: "/a/../b"}, errors: ["spec.containers[0].volumeMounts.subPath: Invalid value: \"/a/../b\": must be a relative path","spec.containers[0].volumeMounts.subPath: Invalid value: \"/a/../b\": must not contain '..'"]}
   - {set: {spec/containers/0/volumeMounts/0/name: "1"}, errors: ["spec.containers[0].volumeMounts[0].name: Not found: \"1\""]}
   - {set: {spec/containers/0/volumeMounts/0/subPath: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", spec/containers/0/volumeMounts/0/subPathExpr: "livenessProbe"}, errors: ["spec.containers[0].volumeMounts[0].subPathExpr: Invalid value: \"livenessProbe\": subPathExpr and subPath are mutually exclusive"]}
-  - {set: {spec/containers/1/lifecycle/preStop/sleep: {}}, as: change, errors: ["spec.containers[1].name: Required value","spec.containers[1].image: Required value","spec.containers: Forbidden: pod updates may not add or remove containers"]}
+  - {set: {spec/containers/1/lifecycle/preStop/sleep: {}}, operation: update, errors: ["spec.containers[1].name: Required value","spec.containers[1].image: Required value","spec.containers: Forbidden: pod updates may not add or remove containers"]}
   - {set: {spec/dnsConfig/searches/0: ".static.k8s.io", spec/dnsPolicy: "None"}, errors: ["spec.dnsConfig.nameservers: Required value: must provide at least one DNS nameserver when `dnsPolicy` is None"]}
   - {set: {spec/dnsConfig/nameservers/0: "b"}, errors: ["spec.dnsConfig.nameservers[0]: Invalid value: \"b\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {spec/dnsConfig/options/1: {}}, errors: ["spec.dnsConfig.options[0]: Required value: must not be empty","spec.dnsConfig.options[1]: Required value: must not be empty"]}
@@ -101,7 +126,7 @@ Pod:
   - {set: {spec/subdomain: "a.b-c.d"}, errors: ["spec.subdomain: Invalid value: \"a.b-c.d\": must not contain dots"]}
   - {set: {spec/tolerations/0/effect: "None"}, errors: ["spec.tolerations[0].effect: Invalid value: \"None\": effect must be 'NoExecute' when `tolerationSeconds` is set","spec.tolerations[0].effect: Unsupported value: \"None\": supported values: \"NoSchedule\", \"PreferNoSchedule\", \"NoExecute\""]}
   - {set: {spec/tolerations/0/value: "None"}, errors: ["spec.tolerations[0].operator: Invalid value: \"None\": value must be empty when `operator` is 'Exists'"]}
-  - {set: {spec/tolerations/0/value: "None"}, as: change, errors: ["spec.tolerations[0].operator: Invalid value: \"None\": value must be empty when `operator` is 'Exists'","spec.tolerations: Forbidden: existing toleration can not be modified except its tolerationSeconds"]}
+  - {set: {spec/tolerations/0/value: "None"}, operation: update, errors: ["spec.tolerations[0].operator: Invalid value: \"None\": value must be empty when `operator` is 'Exists'","spec.tolerations: Forbidden: existing toleration can not be modified except its tolerationSeconds"]}
   - {set: {spec/tolerations/1/operator: "None"}, errors: ["spec.tolerations[1].operator: Invalid value: \"None\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","spec.tolerations[1].operator: Unsupported value: \"None\": supported values: \"Equal\", \"Exists\""]}
   - {set: {spec/topologySpreadConstraints/0/labelSelector/matchLabels: {"/x":"500m"}}, errors: ["spec.topologySpreadConstraints[0].labelSelector.matchLabels: Invalid value: \"/x\": prefix part must be non-empty"]}
   - {set: {spec/topologySpreadConstraints/0/minDomains: 0}, errors: ["spec.topologySpreadConstraints[0].minDomains: Invalid value: 0: must be greater than zero"]}
@@ -130,17 +155,20 @@ ReplicationController:
   - {set: {spec/template/spec/activeDeadlineSeconds: 1}, errors: ["spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicationController is not Supported"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive","spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicationController is not Supported"]}
   - {set: {spec/template/spec/restartPolicy: "None"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"None\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Unsupported value: \"None\": supported values: \"Always\""]}
-  - {set: {status/availableReplicas: 1}, as: status, errors: ["status.availableReplicas: Invalid value: 1: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 1: cannot be greater than readyReplicas"]}
-  - {set: {status/fullyLabeledReplicas: 70000}, as: status, errors: ["status.fullyLabeledReplicas: Invalid value: 70000: cannot be greater than status.replicas"]}
-  - {set: {status/readyReplicas: 443}, as: status, errors: ["status.readyReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
-  - {set: {status/replicas: -1}, as: status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/availableReplicas: 1}, operation: update_status, errors: ["status.availableReplicas: Invalid value: 1: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 1: cannot be greater than readyReplicas"]}
+  - {set: {status/fullyLabeledReplicas: 70000}, operation: update_status, errors: ["status.fullyLabeledReplicas: Invalid value: 70000: cannot be greater than status.replicas"]}
+  - {set: {status/readyReplicas: 443}, operation: update_status, errors: ["status.readyReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
+  - {set: {status/replicas: -1}, operation: update_status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
 apps/Deployment:
+  - {set: {spec/selector: {}}, errors: ["spec.selector: Invalid value: {}: empty selector is invalid for deployment"]}
+  - {set: {spec/replicas: -1, spec/selector/matchLabels/app: "x", spec/template/spec/containers/0/image: "", spec/strategy/rollingUpdate: {"maxUnavailable": 0, "maxSurge": "0%"}, spec/minReadySeconds: 700}, errors: ["spec.replicas: Invalid value: -1: must be greater than or equal to 0", "spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`", "spec.template.spec.containers[0].image: Required value", "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0", "spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds"]}
+  - {set: {spec/strategy/type: "Recreate"}, errors: ["spec.strategy.rollingUpdate: Forbidden: may not be specified when strategy `type` is 'Recreate'"]}
   - {set: {spec/minReadySeconds: -1}, errors: ["spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/minReadySeconds: 70000}, errors: ["spec.progressDeadlineSeconds: Invalid value: 600: must be greater than minReadySeconds"]}
   - {set: {spec/replicas: -1}, errors: ["spec.replicas: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/selector: null, spec/selector/matchExpressions: []}, errors: ["spec.selector: Invalid value: {}: empty selector is invalid for deployment"]}
   - {set: {spec: {}}, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value"]}
-  - {set: {spec: {}}, as: change, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value","spec.selector: Invalid value: null: field is immutable"]}
+  - {set: {spec: {}}, operation: update, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value","spec.selector: Invalid value: null: field is immutable"]}
   - {set: {spec/strategy/rollingUpdate/maxSurge: "a%"}, errors: ["spec.strategy.rollingUpdate.maxSurge: Invalid value: \"a%\": a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')"]}
   - {set: {spec/strategy/rollingUpdate/maxSurge: 0, spec/strategy/rollingUpdate/maxUnavailable: 0}, errors: ["spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0"]}
   - {set: {spec/strategy/rollingUpdate/maxUnavailable: "150%"}, errors: ["spec.strategy.rollingUpdate.maxUnavailable: Invalid value: \"150%\": must not be greater than 100%"]}
@@ -149,31 +177,32 @@ apps/Deployment:
   - {set: {spec/template/spec/activeDeadlineSeconds: 2}, errors: ["spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive","spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported"]}
   - {set: {spec/template/spec/restartPolicy: "10.0.0.0/8"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"10.0.0.0/8\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Unsupported value: \"10.0.0.0/8\": supported values: \"Always\""]}
-  - {set: {status/availableReplicas: 1}, as: status, errors: ["status.availableReplicas: Invalid value: 1: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 1: cannot be greater than readyReplicas"]}
-  - {set: {status/collisionCount: -1}, as: status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {status/readyReplicas: 1}, as: status, errors: ["status.readyReplicas: Invalid value: 1: cannot be greater than status.replicas"]}
-  - {set: {status/replicas: -1}, as: status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {status/updatedReplicas: 1}, as: status, errors: ["status.updatedReplicas: Invalid value: 1: cannot be greater than status.replicas"]}
+  - {set: {status/availableReplicas: 1}, operation: update_status, errors: ["status.availableReplicas: Invalid value: 1: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 1: cannot be greater than readyReplicas"]}
+  - {set: {status/collisionCount: -1}, operation: update_status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/readyReplicas: 1}, operation: update_status, errors: ["status.readyReplicas: Invalid value: 1: cannot be greater than status.replicas"]}
+  - {set: {status/replicas: -1}, operation: update_status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/updatedReplicas: 1}, operation: update_status, errors: ["status.updatedReplicas: Invalid value: 1: cannot be greater than status.replicas"]}
 apps/ReplicaSet:
   - {set: {spec/minReadySeconds: -1}, errors: ["spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/replicas: -1}, errors: ["spec.replicas: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/selector/matchLabels: {"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx":"1Gi"}}, errors: ["spec.selector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes","spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`"]}
   - {set: {spec/selector: {}}, errors: ["spec.selector: Invalid value: {}: empty selector is invalid for deployment"]}
   - {set: {spec: {}}, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value"]}
-  - {set: {spec: {}}, as: change, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value","spec.selector: Invalid value: null: field is immutable"]}
+  - {set: {spec: {}}, operation: update, errors: ["spec.selector: Required value","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.template.spec.containers: Required value","spec.selector: Invalid value: null: field is immutable"]}
   - {set: {spec/template/metadata/labels: {"1.0":"1e-1000000000"}}, errors: ["spec.template.metadata.labels: Invalid value: {\"1.0\":\"1e-1000000000\"}: `selector` does not match template `labels`"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 70000}, errors: ["spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive","spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in ReplicaSet is not Supported"]}
   - {set: {spec/template/spec/restartPolicy: "a/b/c"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"a/b/c\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Unsupported value: \"a/b/c\": supported values: \"Always\""]}
-  - {set: {status/availableReplicas: 443}, as: status, errors: ["status.availableReplicas: Invalid value: 443: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 443: cannot be greater than readyReplicas"]}
-  - {set: {status/fullyLabeledReplicas: 443}, as: status, errors: ["status.fullyLabeledReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
-  - {set: {status/readyReplicas: 2}, as: status, errors: ["status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas"]}
-  - {set: {status/replicas: -1}, as: status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/availableReplicas: 443}, operation: update_status, errors: ["status.availableReplicas: Invalid value: 443: cannot be greater than status.replicas","status.availableReplicas: Invalid value: 443: cannot be greater than readyReplicas"]}
+  - {set: {status/fullyLabeledReplicas: 443}, operation: update_status, errors: ["status.fullyLabeledReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
+  - {set: {status/readyReplicas: 2}, operation: update_status, errors: ["status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas"]}
+  - {set: {status/replicas: -1}, operation: update_status, errors: ["status.replicas: Invalid value: -1: must be greater than or equal to 0"]}
 apps/DaemonSet:
+  - {set: {spec/updateStrategy/rollingUpdate/maxSurge: 1}, errors: ["spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: 1: may not be set when maxUnavailable is non-zero"]}
   - {set: {spec/minReadySeconds: -1}, errors: ["spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/revisionHistoryLimit: -1}, errors: ["spec.revisionHistoryLimit: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/selector: {}}, errors: ["spec.selector: Invalid value: {}: empty selector is invalid for daemonset"]}
-  - {set: {spec: {}}, as: change, errors: ["spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.selector: Required value","spec.template.spec.containers: Required value","spec.selector: Invalid value: null: field is immutable"]}
+  - {set: {spec: {}}, operation: update, errors: ["spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`","spec.selector: Required value","spec.template.spec.containers: Required value","spec.selector: Invalid value: null: field is immutable"]}
   - {set: {spec/selector: null}, errors: ["spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`","spec.selector: Required value"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 1}, errors: ["spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in DaemonSet is not Supported"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive","spec.template.spec.activeDeadlineSeconds: Forbidden: activeDeadlineSeconds in DaemonSet is not Supported"]}
@@ -184,8 +213,9 @@ apps/DaemonSet:
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: "150%"}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"150%\": must not be greater than 100%"]}
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: "http"}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"http\": a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')","spec.updateStrategy.rollingUpdate.maxUnavailable: Required value: cannot be 0 when maxSurge is 0"]}
   - {set: {spec/updateStrategy/type: "0e1000000000"}, errors: ["spec.updateStrategy: Unsupported value: {\"rollingUpdate\":{\"maxSurge\":0,\"maxUnavailable\":1},\"type\":\"0e1000000000\"}: supported values: \"RollingUpdate\", \"OnDelete\""]}
-  - {set: {status/numberReady: -1}, as: status, errors: ["status.numberReady: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/numberReady: -1}, operation: update_status, errors: ["status.numberReady: Invalid value: -1: must be greater than or equal to 0"]}
 apps/StatefulSet:
+  - {set: {spec/podManagementPolicy: "Wild", spec/updateStrategy/rollingUpdate/partition: -1}, errors: ["spec.podManagementPolicy: Invalid value: \"Wild\": must be 'OrderedReady' or 'Parallel'", "spec.updateStrategy.rollingUpdate.partition: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/minReadySeconds: -1}, errors: ["spec.minReadySeconds: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/ordinals/start: -1}, errors: ["spec.ordinals.start: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/persistentVolumeClaimRetentionPolicy/whenDeleted: "a=b"}, errors: ["spec.persistentVolumeClaimRetentionPolicy.whenDeleted: Unsupported value: \"a=b\": supported values: \"Retain\", \"Delete\""]}
@@ -203,32 +233,38 @@ apps/StatefulSet:
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: "0%"}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"0%\": cannot be 0"]}
   - {set: {spec/updateStrategy/rollingUpdate/maxUnavailable: "150%"}, errors: ["spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"150%\": must not be greater than 100%"]}
   - {set: {spec/updateStrategy/type: "xxxxxxxxxxxxxxxx"}, errors: ["spec.updateStrategy: Invalid value: {\"rollingUpdate\":{\"maxUnavailable\":1,\"partition\":0},\"type\":\"xxxxxxxxxxxxxxxx\"}: must be 'RollingUpdate' or 'OnDelete'"]}
-  - {set: {spec/volumeClaimTemplates/1/status/modifyVolumeStatus: {}}, as: change, errors: ["spec.volumeClaimTemplates[1].spec.accessModes: Required value: at least 1 access mode is required","spec.volumeClaimTemplates[1].spec.resources[storage]: Required value","spec.volumeClaimTemplates: Invalid value: [null,{\"apiVersion\":\"v1\",\"kind\":\"PersistentVolumeClaim\",\"metadata\":{},\"spec\":{\"resources\":{},\"volumeMode\":\"Filesystem\"},\"status\":{\"modifyVolumeStatus\":{},\"phase\":\"Pending\"}}]: field is immutable"]}
-  - {set: {status/collisionCount: -1}, as: status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {status/currentReplicas: 443}, as: status, errors: ["status.currentReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
-  - {set: {status/readyReplicas: -1}, as: status, errors: ["status.readyReplicas: Invalid value: -1: must be greater than or equal to 0","status.availableReplicas: Invalid value: 0: cannot be greater than readyReplicas"]}
-  - {set: {status/readyReplicas: 2}, as: status, errors: ["status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas"]}
-  - {set: {status/updatedReplicas: 70000}, as: status, errors: ["status.updatedReplicas: Invalid value: 70000: cannot be greater than status.replicas"]}
+  - {set: {spec/volumeClaimTemplates/1/status/modifyVolumeStatus: {}}, operation: update, errors: ["spec.volumeClaimTemplates[1].spec.accessModes: Required value: at least 1 access mode is required","spec.volumeClaimTemplates[1].spec.resources[storage]: Required value","spec.volumeClaimTemplates: Invalid value: [null,{\"apiVersion\":\"v1\",\"kind\":\"PersistentVolumeClaim\",\"metadata\":{},\"spec\":{\"resources\":{},\"volumeMode\":\"Filesystem\"},\"status\":{\"modifyVolumeStatus\":{},\"phase\":\"Pending\"}}]: field is immutable"]}
+  - {set: {status/collisionCount: -1}, operation: update_status, errors: ["status.collisionCount: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/currentReplicas: 443}, operation: update_status, errors: ["status.currentReplicas: Invalid value: 443: cannot be greater than status.replicas"]}
+  - {set: {status/readyReplicas: -1}, operation: update_status, errors: ["status.readyReplicas: Invalid value: -1: must be greater than or equal to 0","status.availableReplicas: Invalid value: 0: cannot be greater than readyReplicas"]}
+  - {set: {status/readyReplicas: 2}, operation: update_status, errors: ["status.readyReplicas: Invalid value: 2: cannot be greater than status.replicas"]}
+  - {set: {status/updatedReplicas: 70000}, operation: update_status, errors: ["status.updatedReplicas: Invalid value: 70000: cannot be greater than status.replicas"]}
 apps/ControllerRevision:
   - {set: {data: null}, errors: ["data: Required value: data is mandatory"]}
-  - {set: {data: null}, as: change, errors: ["data: Required value: data is mandatory","data: Invalid value: null: field is immutable"]}
+  - {set: {data: null}, errors: ["data: Required value: data is mandatory"]}
+  - {set: {data: null}, operation: update, errors: ["data: Required value: data is mandatory","data: Invalid value: null: field is immutable"]}
   - {set: {revision: -1}, errors: ["revision: Invalid value: -1: must be greater than or equal to 0"]}
 batch/Job:
+  - {set: {spec/template/spec/restartPolicy: "Always", spec/parallelism: -1}, errors: ["spec.parallelism: Invalid value: -1: must be greater than or equal to 0", "spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""]}
+  - {set: {spec/completionMode: "Indexed", spec/completions: null}, errors: ["spec.completions: Required value: when completion mode is Indexed"]}
+  - {set: {spec/completions: 2}, operation: update, errors: ["spec.completions: Invalid value: 2: field is immutable"]}
   - {set: {spec/backoffLimit: -1}, errors: ["spec.backoffLimit: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/backoffLimitPerIndex: 1}, errors: ["spec.backoffLimitPerIndex: Invalid value: 1: requires indexed completion mode"]}
   - {set: {spec/completionMode: "example.com/a"}, errors: ["spec.completionMode: Unsupported value: \"example.com/a\": supported values: \"NonIndexed\", \"Indexed\""]}
   - {set: {spec/completions: -1}, errors: ["spec.completions: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {spec/completions: 2}, as: change, errors: ["spec.completions: Invalid value: 2: field is immutable"]}
-  - {set: {spec/managedBy: "A_b.c"}, as: change, errors: ["spec.managedBy: Invalid value: \"A_b.c\": must be a domain-prefixed path (such as \"acme.io/foo\")","spec.managedBy: Invalid value: \"A_b.c\": field is immutable"]}
+  - {set: {spec/completions: 2}, operation: update, errors: ["spec.completions: Invalid value: 2: field is immutable"]}
+  - {set: {spec/managedBy: "A_b.c"}, operation: update, errors: ["spec.managedBy: Invalid value: \"A_b.c\": must be a domain-prefixed path (such as \"acme.io/foo\")","spec.managedBy: Invalid value: \"A_b.c\": field is immutable"]}
   - {set: {spec/maxFailedIndexes: 2}, errors: ["spec.maxFailedIndexes: Invalid value: 2: requires indexed completion mode","spec.backoffLimitPerIndex: Required value: when maxFailedIndexes is specified"]}
   - {set: {spec/parallelism: -1}, errors: ["spec.parallelism: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/podReplacementPolicy: "Bad value!"}, errors: ["spec.podReplacementPolicy: Unsupported value: \"Bad value!\": supported values: \"Failed\", \"TerminatingOrFailed\""]}
   - {set: {spec/selector/matchLabels: {"b":"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}}, errors: ["spec.selector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes","spec.template.metadata.labels: Invalid value: null: `selector` does not match template `labels`"]}
-  - {set: {spec/successPolicy/rules/0/succeededIndexes: "50%"}, as: change, errors: ["spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: requires indexed completion mode","spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: field is immutable"]}
+  - {set: {spec/successPolicy/rules/0/succeededIndexes: "50%"}, operation: update, errors: ["spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: requires indexed completion mode","spec.successPolicy: Invalid value: {\"rules\":[{\"succeededIndexes\":\"50%\"}]}: field is immutable"]}
   - {set: {spec/template/spec/activeDeadlineSeconds: 0}, errors: ["spec.template.spec.activeDeadlineSeconds: Invalid value: 0: must be between 1 and 2147483647, inclusive"]}
   - {set: {spec: {}}, errors: ["spec.template.spec.containers: Required value","spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""]}
   - {set: {spec/template/spec/restartPolicy: "nov"}, errors: ["spec.template.spec.restartPolicy: Unsupported value: \"nov\": supported values: \"Always\", \"OnFailure\", \"Never\"","spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""]}
 batch/CronJob:
+  - {set: {spec/schedule: "* * *", spec/concurrencyPolicy: "Maybe"}, errors: ["spec.concurrencyPolicy: Unsupported value: \"Maybe\": supported values: \"Allow\", \"Forbid\", \"Replace\"", "spec.schedule: Invalid value: \"* * *\": expected exactly 5 fields, found 3: [* * *]"]}
+  - {set: {spec/timeZone: "Local"}, errors: ["spec.timeZone: Invalid value: \"Local\": timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones"]}
   - {set: {spec/concurrencyPolicy: "/a/../b"}, errors: ["spec.concurrencyPolicy: Unsupported value: \"/a/../b\": supported values: \"Allow\", \"Forbid\", \"Replace\""]}
   - {set: {spec/failedJobsHistoryLimit: -1}, errors: ["spec.failedJobsHistoryLimit: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/jobTemplate/spec/template/spec: {}}, errors: ["spec.jobTemplate.spec.template.spec.containers: Required value","spec.jobTemplate.spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""]}
@@ -242,12 +278,23 @@ batch/CronJob:
   - {set: {spec/timeZone: "50%"}, errors: ["spec.timeZone: Invalid value: \"50%\": unknown time zone 50%"]}
   - {set: {spec/timeZone: "::1"}, errors: ["spec.timeZone: Invalid value: \"::1\": unknown time zone ::1"]}
 Service:
+  - {set: {spec/ports: []}, errors: ["spec.ports: Required value"]}
+  - {set: {spec/ports: [{"port": 80, "protocol": "TCP", "nodePort": 30080}, {"name": "b", "port": 80, "protocol": "TCP", "targetPort": "x--y"}, {"name": "b", "port": 0, "protocol": "TCP"}]}, errors: ["spec.ports[0].name: Required value", "spec.ports[1].targetPort: Invalid value: \"x--y\": must not contain consecutive hyphens", "spec.ports[2].name: Duplicate value: \"b\"", "spec.ports[2].port: Invalid value: 0: must be between 1 and 65535, inclusive", "spec.ports[0].nodePort: Forbidden: may not be used when `type` is 'ClusterIP'", "spec.ports[1]: Duplicate value: {\"port\":80,\"protocol\":\"TCP\"}"]}
+  - {set: {spec/type: "NodePort", spec/ports/0/nodePort: 80}, errors: ["spec.ports[0].nodePort: Invalid value: 80: provided port is not in the valid range. The range of valid ports is 30000-32767"]}
+  - {set: {spec/clusterIP: "None", spec/clusterIPs: ["None"], spec/ports: null}, errors: []}
+  - {set: {spec/type: "Best", spec/sessionAffinity: "Some"}, errors: ["spec.sessionAffinity: Unsupported value: \"Some\": supported values: \"ClientIP\", \"None\"", "spec.type: Unsupported value: \"Best\": supported values: \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\""]}
+  - {set: {spec/type: "ExternalName", spec/clusterIP: null, spec/clusterIPs: null}, errors: ["spec.externalName: Required value"]}
+  - {set: {spec/clusterIP: "x", spec/clusterIPs: ["x"]}, errors: ["spec.clusterIPs[0]: Invalid value: \"x\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
+  - {set: {spec/clusterIP: "10.0.0.2", spec/clusterIPs: ["10.0.0.2"]}, operation: update, errors: ["spec.clusterIPs[0]: Invalid value: [\"10.0.0.2\"]: may not change once set"]}
+  - {set: {spec/clusterIP: "10.0.0.2"}, errors: ["spec.clusterIPs: Invalid value: [\"10.0.0.1\"]: first value must match `clusterIP`"]}
+  - {set: {spec/clusterIP: null, spec/clusterIPs: null}, operation: update, errors: []}
+  - {set: {metadata/name: "1a"}, errors: ["metadata.name: Invalid value: \"1a\": a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')"]}
   - {set: {spec/loadBalancerSourceRanges/0: "Bad value!"}, errors: ["spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'","spec.LoadBalancerSourceRanges[0]: Invalid value: \"Bad value!\": must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]}
   - {set: {spec/allocateLoadBalancerNodePorts: true}, errors: ["spec.allocateLoadBalancerNodePorts: Forbidden: may only be used when `type` is 'LoadBalancer'"]}
   - {set: {spec/clusterIP: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", spec/clusterIPs/0: null}, errors: ["spec.clusterIP: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {spec/clusterIPs/0: "1Gi"}, errors: ["spec.clusterIPs: Invalid value: [\"1Gi\"]: first value must match `clusterIP`","spec.clusterIPs[0]: Invalid value: \"1Gi\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {spec/clusterIPs/1: "None"}, errors: ["spec.clusterIPs: Invalid value: [\"10.0.0.1\",\"None\"]: may specify no more than one IP for each IP family","spec.clusterIPs: Invalid value: \"None\": must be the only value if set to 'None'"]}
-  - {set: {spec/clusterIP: ".."}, as: change, errors: ["spec.clusterIPs[0]: Invalid value: [\"10.0.0.1\"]: may not change once set","spec.clusterIPs: Invalid value: [\"10.0.0.1\"]: first value must match `clusterIP`"]}
+  - {set: {spec/clusterIP: ".."}, operation: update, errors: ["spec.clusterIPs[0]: Invalid value: [\"10.0.0.1\"]: may not change once set","spec.clusterIPs: Invalid value: [\"10.0.0.1\"]: first value must match `clusterIP`"]}
   - {set: {spec/externalIPs/0: "::1"}, errors: ["spec.externalIPs[0]: Invalid value: \"::1\": may not be in the loopback range (127.0.0.0/8, ::1/128)"]}
   - {set: {spec/externalIPs/0: "a[1].b"}, errors: ["spec.externalIPs[0]: Invalid value: \"a[1].b\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {spec/externalIPs/0: "cronjobs", spec/externalTrafficPolicy: "namespaces"}, errors: ["spec.externalIPs[0]: Invalid value: \"cronjobs\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)","spec.externalTrafficPolicy: Unsupported value: \"namespaces\": supported values: \"Cluster\", \"Local\""]}
@@ -275,6 +322,7 @@ Service:
   - {set: {spec/type: "Bad value!"}, errors: ["spec.type: Unsupported value: \"Bad value!\": supported values: \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\""]}
   - {set: {spec/ports/1/nodePort: -1, spec/type: "50%"}, errors: ["spec.type: Unsupported value: \"50%\": supported values: \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\"","spec.ports[1].nodePort: Invalid value: -1: provided port is not in the valid range. The range of valid ports is 30000-32767"]}
 Endpoints:
+  - {set: {subsets/0/addresses: null}, errors: ["subsets[0]: Required value: must specify `addresses` or `notReadyAddresses`"]}
   - {set: {subsets/0/addresses/0/hostname: "10.0.0.1"}, errors: ["subsets[0].addresses[0].hostname: Invalid value: \"10.0.0.1\": must not contain dots"]}
   - {set: {subsets/0/ports/0/name: "apiregistration.k8s.io"}, errors: ["subsets[0].ports[0].name: Invalid value: \"apiregistration.k8s.io\": must not contain dots"]}
   - {set: {subsets/0/ports/0/name: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["subsets[0].ports[0].name: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes"]}
@@ -284,8 +332,10 @@ Endpoints:
   - {set: {subsets/1/notReadyAddresses/0: {}}, errors: ["subsets[1].notReadyAddresses[0].ip: Invalid value: \"\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
   - {set: {subsets/1/ports/0/protocol: "spec.ingressClassName"}, errors: ["subsets[1]: Required value: must specify `addresses` or `notReadyAddresses`","subsets[1].ports[0].port: Invalid value: 0: must be between 1 and 65535, inclusive","subsets[1].ports[0].protocol: Unsupported value: \"spec.ingressClassName\": supported values: \"SCTP\", \"TCP\", \"UDP\""]}
 discovery.k8s.io/EndpointSlice:
-  - {set: {addressType: "xxxxxxxxxxxxxxxx"}, as: change, errors: ["addressType: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable","addressType: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"FQDN\", \"IPv4\", \"IPv6\""]}
-  - {set: {addressType: null}, as: change, errors: ["addressType: Invalid value: null: field is immutable","addressType: Required value"]}
+  - {set: {endpoints/0/addresses: ["::1", "127.0.0.1"]}, errors: ["endpoints[0].addresses[0]: Invalid value: \"::1\": must be a valid IPv4 address", "endpoints[0].addresses[1]: Invalid value: \"127.0.0.1\": may not be in the loopback range (127.0.0.0/8, ::1/128)"]}
+  - {set: {addressType: "IPv6", endpoints: []}, operation: update, errors: ["addressType: Invalid value: \"IPv6\": field is immutable"]}
+  - {set: {addressType: "xxxxxxxxxxxxxxxx"}, operation: update, errors: ["addressType: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable","addressType: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"FQDN\", \"IPv4\", \"IPv6\""]}
+  - {set: {addressType: null}, operation: update, errors: ["addressType: Invalid value: null: field is immutable","addressType: Required value"]}
   - {set: {addressType: null}, errors: ["addressType: Required value"]}
   - {set: {endpoints/0/addresses: []}, errors: ["endpoints[0].addresses: Required value: must contain at least 1 address"]}
   - {set: {endpoints/0/addresses/0: "xxxxxxxxxxxxxxxx"}, errors: ["endpoints[0].addresses[0]: Invalid value: \"xxxxxxxxxxxxxxxx\": must be a valid IPv4 address"]}
@@ -295,6 +345,7 @@ discovery.k8s.io/EndpointSlice:
   - {set: {ports/0/protocol: "b"}, errors: ["ports[0].protocol: Unsupported value: \"b\": supported values: \"SCTP\", \"TCP\", \"UDP\""]}
   - {set: {ports/1: {}}, errors: ["ports[1].name: Duplicate value: \"\""]}
 networking.k8s.io/Ingress:
+  - {set: {spec/rules: []}, errors: ["spec: Invalid value: []: either `defaultBackend` or `rules` must be specified"]}
   - {set: {spec/defaultBackend/resource/apiGroup: "xxxxxxxxxxxxxxxx"}, errors: ["spec.defaultBackend.resource.kind: Required value","spec.defaultBackend.resource.name: Required value"]}
   - {set: {spec/defaultBackend/service/port/name: null}, errors: ["spec.defaultBackend.service.name: Required value","spec.defaultBackend: Required value: port name or number is required"]}
   - {set: {spec/defaultBackend/service/port/number: -1}, errors: ["spec.defaultBackend.service.name: Required value","spec.defaultBackend.service.port.number: Invalid value: -1: must be between 1 and 65535, inclusive"]}
@@ -317,14 +368,16 @@ networking.k8s.io/Ingress:
   - {set: {spec/rules/1/http/paths: []}, errors: ["spec.rules[1].http.paths: Required value"]}
   - {set: {spec/rules: []}, errors: ["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"]}
 networking.k8s.io/IngressClass:
+  - {set: {spec/controller: "example.com/d"}, operation: update, errors: ["spec.controller: Invalid value: \"example.com/d\": field is immutable"]}
   - {set: {spec/controller: "s"}, errors: ["spec.controller: Invalid value: \"s\": must be a domain-prefixed path (such as \"acme.io/foo\")"]}
   - {set: {spec/controller: "A/b"}, errors: ["spec.controller: Invalid value: \"A\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
   - {set: {spec: {}}, errors: ["spec.controller: Required value"]}
-  - {set: {spec: {}}, as: change, errors: ["spec.controller: Required value","spec.controller: Invalid value: null: field is immutable"]}
+  - {set: {spec: {}}, operation: update, errors: ["spec.controller: Required value","spec.controller: Invalid value: null: field is immutable"]}
   - {set: {spec/parameters/apiGroup: null}, errors: ["spec.parameters.kind: Required value","spec.parameters.name: Required value"]}
   - {set: {spec/parameters/namespace: ".."}, errors: ["spec.parameters.kind: Required value","spec.parameters.name: Required value","spec.parameters.namespace: Forbidden: `parameters.scope` is set to 'Cluster'"]}
   - {set: {spec/parameters/scope: "10.0.0.0/8"}, errors: ["spec.parameters.kind: Required value","spec.parameters.name: Required value","spec.parameters.scope: Unsupported value: \"10.0.0.0/8\": supported values: \"Cluster\", \"Namespace\""]}
 networking.k8s.io/NetworkPolicy:
+  - {set: {spec/ingress/0/ports/0/endPort: 70, spec/ingress/0/from: [{}, {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["11.0.0.0/16"]}}], spec/policyTypes: ["Both"]}, errors: ["spec.ingress[0].ports[0].endPort: Invalid value: 70: must be greater than or equal to `port`", "spec.ingress[0].from[0]: Required value: must specify a peer", "spec.ingress[0].from[1].ipBlock.except[0]: Invalid value: \"11.0.0.0/16\": must be a strict subset of `cidr`", "spec.policyTypes[0]: Unsupported value: \"Both\": supported values: \"Ingress\", \"Egress\""]}
   - {set: {spec/egress/0/ports/0/endPort: 0}, errors: ["spec.egress[0].ports[0].endPort: Invalid value: 0: may not be specified when `port` is not specified"]}
   - {set: {spec/egress/0/ports/0/endPort: 70000, spec/egress/0/ports/0/port: 80}, errors: ["spec.egress[0].ports[0].endPort: Invalid value: 70000: must be between 1 and 65535, inclusive"]}
   - {set: {spec/egress/0/ports/0/port: "a%"}, errors: ["spec.egress[0].ports[0].port: Invalid value: \"a%\": must contain only alpha-numeric characters (a-z, 0-9), and hyphens (-)"]}
@@ -341,22 +394,25 @@ networking.k8s.io/NetworkPolicy:
   - {set: {spec/podSelector/matchLabels: {"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx":"a"}}, errors: ["spec.podSelector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {spec/policyTypes/0: "None"}, errors: ["spec.policyTypes[0]: Unsupported value: \"None\": supported values: \"Ingress\", \"Egress\""]}
 Node:
-  - {set: {spec/podCIDR: "Web-"}, as: change, errors: ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid","spec.podCIDRs[0]: Invalid value: \"Web-\": must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]}
-  - {set: {spec/providerID: "web"}, as: change, errors: ["spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid"]}
-  - {set: {status/addresses/1: {}}, as: change, errors: ["status.addresses[1]: Duplicate value: {}"]}
-  - {set: {status/allocatable: {"cpu":"-1"}}, as: status, errors: ["status.allocatable.cpu: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {status/capacity: {"..":""}}, as: status, errors: ["status.capacity...: Invalid value: \"\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
-  - {set: {status/capacity: {"/../":"500m"}}, as: status, errors: ["status.capacity./../: Invalid value: \"500m\": must be an integer"]}
-  - {set: {status/capacity: {"/a/../b":"500m"}}, as: status, errors: ["status.capacity./a/../b: Invalid value: \"500m\": must be an integer"]}
+  - {set: {spec/podCIDRs: ["10.0.1.0/24"], spec/providerID: "q"}, operation: update, errors: ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid", "spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid"]}
+  - {set: {spec/podCIDR: "Web-"}, operation: update, errors: ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid","spec.podCIDRs[0]: Invalid value: \"Web-\": must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]}
+  - {set: {spec/providerID: "web"}, operation: update, errors: ["spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid"]}
+  - {set: {status/addresses/1: {}}, operation: update, errors: ["status.addresses[1]: Duplicate value: {}"]}
+  - {set: {status/allocatable: {"cpu":"-1"}}, operation: update_status, errors: ["status.allocatable.cpu: Invalid value: \"-1\": must be greater than or equal to 0"]}
+  - {set: {status/capacity: {"..":""}}, operation: update_status, errors: ["status.capacity...: Invalid value: \"\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
+  - {set: {status/capacity: {"/../":"500m"}}, operation: update_status, errors: ["status.capacity./../: Invalid value: \"500m\": must be an integer"]}
+  - {set: {status/capacity: {"/a/../b":"500m"}}, operation: update_status, errors: ["status.capacity./a/../b: Invalid value: \"500m\": must be an integer"]}
   - {set: {status/capacity: {"1Gi":"b"}}, errors: ["status.capacity.1Gi: Invalid value: \"b\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
-  - {set: {status/capacity: {"":"a=b"}}, as: status, errors: ["status.capacity.: Invalid value: \"a=b\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
-  - {set: {status/capacity: {"a/b/c":"500m"}}, as: status, errors: ["status.capacity.a/b/c: Invalid value: \"500m\": must be an integer"]}
-  - {set: {status/capacity: {"cpu":"-1"}}, as: status, errors: ["status.capacity.cpu: Invalid value: \"-1\": must be greater than or equal to 0"]}
+  - {set: {status/capacity: {"":"a=b"}}, operation: update_status, errors: ["status.capacity.: Invalid value: \"a=b\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
+  - {set: {status/capacity: {"a/b/c":"500m"}}, operation: update_status, errors: ["status.capacity.a/b/c: Invalid value: \"500m\": must be an integer"]}
+  - {set: {status/capacity: {"cpu":"-1"}}, operation: update_status, errors: ["status.capacity.cpu: Invalid value: \"-1\": must be greater than or equal to 0"]}
 PersistentVolume:
+  - {set: {spec/accessModes: [], spec/capacity: {}, spec/hostPath: null}, errors: ["spec.capacity: Required value", "spec.capacity: Unsupported value: {}: supported values: \"storage\"", "spec.accessModes: Required value", "spec: Required value: must specify a volume type"]}
+  - {set: {spec/hostPath/path: "/other"}, operation: update, errors: ["spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.hostPath: {\"path\":\"/data\"}\n+ spec.hostPath: {\"path\":\"/other\"}\n"]}
   - {set: {spec/accessModes/0: "NoneOnDryRun"}, errors: ["spec.accessModes: Unsupported value: \"NoneOnDryRun\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\""]}
   - {set: {spec/capacity: {"cpu":"-1"}}, errors: ["spec.capacity: Unsupported value: {\"cpu\":\"-1\"}: supported values: \"storage\"","spec.capacity[cpu]: Invalid value: \"-1\": must be greater than zero"]}
   - {set: {spec/capacity: {"Bad value!":"::1"}}, errors: ["spec.capacity: Unsupported value: {\"Bad value!\":\"::1\"}: supported values: \"storage\"","spec.capacity[Bad value!]: Invalid value: \"::1\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
-  - {set: {spec/cinder/fsType: "50%"}, as: change, errors: ["spec.cinder: Forbidden: may not specify more than 1 volume type","spec.cinder.volumeID: Required value","spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.cinder: null\n+ spec.cinder: {\"fsType\":\"50%\"}\n"]}
+  - {set: {spec/cinder/fsType: "50%"}, operation: update, errors: ["spec.cinder: Forbidden: may not specify more than 1 volume type","spec.cinder.volumeID: Required value","spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.cinder: null\n+ spec.cinder: {\"fsType\":\"50%\"}\n"]}
   - {set: {spec/fc/targetWWNs/1: "data"}, errors: ["spec.fc: Forbidden: may not specify more than 1 volume type","spec.fc.lun: Required value: lun is required if targetWWNs is specified"]}
   - {set: {spec/flocker: {}}, errors: ["spec.flocker: Forbidden: may not specify more than 1 volume type","spec.flocker: Required value: one of datasetName and datasetUUID is required"]}
   - {set: {spec/gcePersistentDisk: {}, spec/hostPath: null}, errors: ["spec.gcePersistentDisk.pdName: Required value"]}
@@ -372,8 +428,12 @@ PersistentVolume:
   - {set: {spec/quobyte: {}}, errors: ["spec.quobyte: Forbidden: may not specify more than 1 volume type","spec.quobyte.volume: Required value","spec.quobyte.registry: Required value: must be a host:port pair or multiple pairs separated by commas"]}
   - {set: {spec/storageClassName: "10.0.0.0/8"}, errors: ["spec.storageClassName: Invalid value: \"10.0.0.0/8\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
   - {set: {spec/volumeMode: "a/b/c"}, errors: ["spec.volumeMode: Unsupported value: \"a/b/c\": supported values: \"Block\", \"Filesystem\""]}
-  - {set: {spec/volumeMode: "a/b/c"}, as: change, errors: ["spec.volumeMode: Unsupported value: \"a/b/c\": supported values: \"Block\", \"Filesystem\"","volumeMode: Invalid value: \"a/b/c\": field is immutable"]}
+  - {set: {spec/volumeMode: "a/b/c"}, operation: update, errors: ["spec.volumeMode: Unsupported value: \"a/b/c\": supported values: \"Block\", \"Filesystem\"","volumeMode: Invalid value: \"a/b/c\": field is immutable"]}
 PersistentVolumeClaim:
+  - {set: {spec/accessModes: ["Sometimes"], spec/resources: {}}, errors: ["spec.accessModes: Unsupported value: \"Sometimes\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\"", "spec.resources[storage]: Required value"]}
+  - {set: {spec/resources/requests/storage: "3Gi"}, operation: update, errors: []}
+  - {set: {spec/resources/requests/storage: "1Gi"}, operation: update, errors: ["spec.resources.requests.storage: Forbidden: field can not be less than status.capacity"]}
+  - {set: {spec/accessModes: ["ReadOnlyMany"]}, operation: update, errors: ["spec: Forbidden: spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims\n- accessModes: [\"ReadWriteOnce\"]\n+ accessModes: [\"ReadOnlyMany\"]\n"]}
   - {set: {spec: {}}, errors: ["spec.accessModes: Required value: at least 1 access mode is required","spec.resources[storage]: Required value"]}
   - {set: {spec/accessModes/0: "http.paths"}, errors: ["spec.accessModes: Unsupported value: \"http.paths\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\""]}
   - {set: {spec/dataSource/name: "/a/../b"}, errors: ["spec.dataSource.kind: Required value","spec.dataSource: Invalid value: {\"name\":\"/a/../b\"}: must be 'PersistentVolumeClaim' when referencing the default apiGroup"]}
@@ -383,17 +443,19 @@ PersistentVolumeClaim:
   - {set: {spec/selector/matchLabels: {"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx":"500m"}}, errors: ["spec.selector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {spec/volumeMode: "configmaps"}, errors: ["spec.volumeMode: Unsupported value: \"configmaps\": supported values: \"Block\", \"Filesystem\""]}
 storage.k8s.io/StorageClass:
+  - {set: {provisioner: null}, errors: ["provisioner: Required value"]}
   - {set: {allowedTopologies/1/matchLabelExpressions/0/key: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["allowedTopologies[0].matchLabelExpressions: Required value","allowedTopologies[1].matchLabelExpressions[0].values: Required value","allowedTopologies[1].matchLabelExpressions[0].key: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
-  - {set: {parameters: null}, as: change, errors: ["parameters: Invalid value: null: field is immutable"]}
+  - {set: {parameters: null}, operation: update, errors: ["parameters: Invalid value: null: field is immutable"]}
   - {set: {parameters: {"":""}}, errors: ["parameters: Invalid value: \"\": field can not be empty."]}
   - {set: {provisioner: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["provisioner: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {provisioner: "/.."}, errors: ["provisioner: Invalid value: \"/..\": prefix part must be non-empty","provisioner: Invalid value: \"/..\": name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')"]}
   - {set: {provisioner: null}, errors: ["provisioner: Required value"]}
   - {set: {reclaimPolicy: "Bad value!"}, errors: ["reclaimPolicy: Unsupported value: \"Bad value!\": supported values: \"Delete\", \"Retain\""]}
-  - {set: {reclaimPolicy: "Bad value!"}, as: change, errors: ["reclaimPolicy: Unsupported value: \"Bad value!\": supported values: \"Delete\", \"Retain\"","reclaimPolicy: Invalid value: \"Bad value!\": field is immutable"]}
+  - {set: {reclaimPolicy: "Bad value!"}, operation: update, errors: ["reclaimPolicy: Unsupported value: \"Bad value!\": supported values: \"Delete\", \"Retain\"","reclaimPolicy: Invalid value: \"Bad value!\": field is immutable"]}
   - {set: {volumeBindingMode: "::/0"}, errors: ["volumeBindingMode: Unsupported value: \"::/0\": supported values: \"Immediate\", \"WaitForFirstConsumer\""]}
-  - {set: {volumeBindingMode: "xxxxxxxxxxxxxxxx"}, as: change, errors: ["volumeBindingMode: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Immediate\", \"WaitForFirstConsumer\"","volumeBindingMode: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable"]}
+  - {set: {volumeBindingMode: "xxxxxxxxxxxxxxxx"}, operation: update, errors: ["volumeBindingMode: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Immediate\", \"WaitForFirstConsumer\"","volumeBindingMode: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable"]}
 rbac.authorization.k8s.io/Role:
+  - {set: {rules: [{"nonResourceURLs": ["/"], "verbs": ["get"]}, {}]}, errors: ["rules[0].nonResourceURLs: Invalid value: [\"/\"]: namespaced rules cannot apply to non-resource URLs", "rules[1].verbs: Required value: verbs must contain at least one value", "rules[1].apiGroups: Required value: resource rules must supply at least one api group", "rules[1].resources: Required value: resource rules must supply at least one resource"]}
   - {set: {rules/0/nonResourceURLs/0: "Bad value!"}, errors: ["rules[0].nonResourceURLs: Invalid value: [\"Bad value!\"]: namespaced rules cannot apply to non-resource URLs","rules[0].nonResourceURLs: Invalid value: [\"Bad value!\"]: rules cannot apply to both regular resources and non-resource URLs"]}
   - {set: {rules/1/nonResourceURLs: []}, errors: ["rules[1].verbs: Required value: verbs must contain at least one value","rules[1].apiGroups: Required value: resource rules must supply at least one api group","rules[1].resources: Required value: resource rules must supply at least one resource"]}
 rbac.authorization.k8s.io/ClusterRole:
@@ -419,7 +481,7 @@ rbac.authorization.k8s.io/ClusterRoleBinding:
   - {set: {roleRef/apiGroup: "None"}, errors: ["roleRef.apiGroup: Unsupported value: \"None\": supported values: \"rbac.authorization.k8s.io\""]}
   - {set: {roleRef/kind: ".."}, errors: ["roleRef.kind: Unsupported value: \"..\": supported values: \"ClusterRole\""]}
   - {set: {roleRef: {}}, errors: ["roleRef.kind: Unsupported value: \"\": supported values: \"ClusterRole\"","roleRef.name: Required value"]}
-  - {set: {roleRef/kind: ".."}, as: change, errors: ["roleRef.kind: Unsupported value: \"..\": supported values: \"ClusterRole\"","roleRef: Invalid value: {\"apiGroup\":\"rbac.authorization.k8s.io\",\"kind\":\"..\",\"name\":\"r\"}: cannot change roleRef"]}
+  - {set: {roleRef/kind: ".."}, operation: update, errors: ["roleRef.kind: Unsupported value: \"..\": supported values: \"ClusterRole\"","roleRef: Invalid value: {\"apiGroup\":\"rbac.authorization.k8s.io\",\"kind\":\"..\",\"name\":\"r\"}: cannot change roleRef"]}
   - {set: {roleRef/name: ".."}, errors: ["roleRef.name: Invalid value: \"..\": may not be '..'"]}
   - {set: {roleRef/name: "50%"}, errors: ["roleRef.name: Invalid value: \"50%\": may not contain '%'"]}
   - {set: {roleRef/name: "10.0.0.0/8"}, errors: ["roleRef.name: Invalid value: \"10.0.0.0/8\": may not contain '/'"]}
@@ -428,22 +490,24 @@ rbac.authorization.k8s.io/ClusterRoleBinding:
   - {set: {subjects/1/kind: "Group"}, errors: ["subjects[1].name: Required value","subjects[1].name: Invalid value: \"\": group name cannot be empty"]}
   - {set: {subjects/1: {}}, errors: ["subjects[1].name: Required value","subjects[1].kind: Unsupported value: \"\": supported values: \"ServiceAccount\", \"User\", \"Group\""]}
 coordination.k8s.io/Lease:
+  - {set: {spec/leaseDurationSeconds: 0, spec/leaseTransitions: -1}, errors: ["spec.leaseDurationSeconds: Invalid value: 0: must be greater than 0", "spec.leaseTransitions: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/leaseDurationSeconds: 0}, errors: ["spec.leaseDurationSeconds: Invalid value: 0: must be greater than 0"]}
   - {set: {spec/leaseTransitions: -1}, errors: ["spec.leaseTransitions: Invalid value: -1: must be greater than or equal to 0"]}
 events.k8s.io/Event:
-  - {set: {action: "IPv6"}, as: change, errors: ["action: Invalid value: \"IPv6\": field is immutable"]}
-  - {set: {deprecatedCount: 2}, as: change, errors: ["count: Invalid value: 2: field is immutable"]}
+  - {set: {action: "IPv6"}, operation: update, errors: ["action: Invalid value: \"IPv6\": field is immutable"]}
+  - {set: {deprecatedCount: 2}, operation: update, errors: ["count: Invalid value: 2: field is immutable"]}
   - {set: {deprecatedCount: 70000}, errors: ["count: Invalid value: \"\": needs to be unset"]}
-  - {set: {eventTime: "max"}, as: change, errors: ["eventTime: Invalid value: \"max\": field is immutable"]}
+  - {set: {eventTime: "max"}, operation: update, errors: ["eventTime: Invalid value: \"max\": field is immutable"]}
   - {set: {eventTime: null}, errors: ["eventTime: Required value"]}
   - {set: {deprecatedFirstTimestamp: "1Gi"}, errors: ["firstTimestamp: Invalid value: \"\": needs to be unset"]}
-  - {set: {reportingController: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, as: change, errors: ["reportingController: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes","reportingController: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": field is immutable"]}
+  - {set: {reportingController: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, operation: update, errors: ["reportingController: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes","reportingController: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": field is immutable"]}
   - {set: {series: {}}, errors: ["series.count: Invalid value: \"\": should be at least 2","series.lastObservedTime: Required value"]}
   - {set: {deprecatedSource/host: "10.0.0.0/8"}, errors: ["source: Invalid value: \"\": needs to be unset"]}
   - {set: {type: null}, errors: ["type: Invalid value: \"\": has invalid value: "]}
   - {set: {type: "a"}, errors: ["type: Invalid value: \"\": has invalid value: a"]}
   - {set: {type: "b"}, errors: ["type: Invalid value: \"\": has invalid value: b"]}
 autoscaling/HorizontalPodAutoscaler:
+  - {set: {spec/minReplicas: 5, spec/scaleTargetRef/name: "", spec/metrics: [{"type": "Pods", "resource": {"name": "cpu"}}]}, errors: ["spec.scaleTargetRef.name: Required value", "spec.maxReplicas: Invalid value: 3: must be greater than or equal to `minReplicas`", "spec.metrics[0].pods: Required value: must populate information for the given metric source", "spec.metrics[0].resource: Forbidden: must populate the given metric source only"]}
   - {set: {spec/behavior/scaleDown/policies/0/type: "50%"}, errors: ["spec.behavior.scaleDown.policies[0].type: Unsupported value: \"50%\": supported values: \"Percent\", \"Pods\"","spec.behavior.scaleDown.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleDown.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
   - {set: {spec/behavior/scaleUp/policies/0: {}}, errors: ["spec.behavior.scaleUp.policies[0].type: Unsupported value: \"\": supported values: \"Percent\", \"Pods\"","spec.behavior.scaleUp.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleUp.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
   - {set: {spec/behavior/scaleUp/selectPolicy: "None"}, errors: ["spec.behavior.scaleUp.selectPolicy: Unsupported value: \"None\": supported values: \"Disabled\", \"Max\", \"Min\""]}
@@ -461,9 +525,10 @@ autoscaling/HorizontalPodAutoscaler:
   - {set: {spec/scaleTargetRef/name: ".."}, errors: ["spec.scaleTargetRef.name: Invalid value: \"..\": may not be '..'"]}
   - {set: {spec/scaleTargetRef/name: "50%"}, errors: ["spec.scaleTargetRef.name: Invalid value: \"50%\": may not contain '%'"]}
   - {set: {spec/scaleTargetRef/name: "/a/../b"}, errors: ["spec.scaleTargetRef.name: Invalid value: \"/a/../b\": may not contain '/'"]}
-  - {set: {status/currentReplicas: -1}, as: status, errors: ["status.currentReplicas: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {status/desiredReplicas: -1}, as: status, errors: ["status.desiredReplicas: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/currentReplicas: -1}, operation: update_status, errors: ["status.currentReplicas: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/desiredReplicas: -1}, operation: update_status, errors: ["status.desiredReplicas: Invalid value: -1: must be greater than or equal to 0"]}
 policy/PodDisruptionBudget:
+  - {set: {spec/minAvailable: "150%"}, errors: ["spec.minAvailable: Invalid value: \"150%\": must not be greater than 100%"]}
   - {set: {spec/minAvailable: -1}, errors: ["spec.minAvailable: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/minAvailable: "150%"}, errors: ["spec.minAvailable: Invalid value: \"150%\": must not be greater than 100%"]}
   - {set: {spec/minAvailable: "a%"}, errors: ["spec.minAvailable: Invalid value: \"a%\": a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')"]}
@@ -471,13 +536,20 @@ policy/PodDisruptionBudget:
   - {set: {spec/unhealthyPodEvictionPolicy: "None"}, errors: ["spec.unhealthyPodEvictionPolicy: Unsupported value: \"None\": supported values: \"AlwaysAllow\", \"IfHealthyBudget\""]}
   - {set: {spec/maxUnavailable: -1}, errors: ["spec: Invalid value: {\"maxUnavailable\":-1,\"minAvailable\":\"50%\",\"selector\":{\"matchLabels\":{\"app\":\"web\"}}}: minAvailable and maxUnavailable cannot be both set","spec.maxUnavailable: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/maxUnavailable: "150%"}, errors: ["spec: Invalid value: {\"maxUnavailable\":\"150%\",\"minAvailable\":\"50%\",\"selector\":{\"matchLabels\":{\"app\":\"web\"}}}: minAvailable and maxUnavailable cannot be both set","spec.maxUnavailable: Invalid value: \"150%\": must not be greater than 100%"]}
-  - {set: {status/currentHealthy: -1}, as: status, errors: ["status.currentHealthy: Invalid value: -1: must be greater than or equal to 0"]}
-  - {set: {status/expectedPods: -1}, as: status, errors: ["status.expectedPods: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/currentHealthy: -1}, operation: update_status, errors: ["status.currentHealthy: Invalid value: -1: must be greater than or equal to 0"]}
+  - {set: {status/expectedPods: -1}, operation: update_status, errors: ["status.expectedPods: Invalid value: -1: must be greater than or equal to 0"]}
 scheduling.k8s.io/PriorityClass:
+  - {set: {value: 2000000000}, errors: ["value: Forbidden: maximum allowed value of a user defined priority is 1000000000"]}
+  - {set: {value: 11}, operation: update, errors: ["value: Forbidden: may not be changed in an update."]}
+  - {set: {metadata/name: "system-x"}, errors: ["metadata.name: Forbidden: priority class names with 'system-' prefix are reserved for system use only. error: system-x is not a known system priority class"]}
   - {set: {preemptionPolicy: "50%"}, errors: ["preemptionPolicy: Unsupported value: \"50%\": supported values: \"Never\", \"PreemptLowerPriority\""]}
-  - {set: {preemptionPolicy: "xxxxxxxxxxxxxxxx"}, as: change, errors: ["preemptionPolicy: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Never\", \"PreemptLowerPriority\"","preemptionPolicy: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable"]}
-  - {set: {value: null}, as: change, errors: ["value: Forbidden: may not be changed in an update."]}
+  - {set: {preemptionPolicy: "xxxxxxxxxxxxxxxx"}, operation: update, errors: ["preemptionPolicy: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Never\", \"PreemptLowerPriority\"","preemptionPolicy: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable"]}
+  - {set: {value: null}, operation: update, errors: ["value: Forbidden: may not be changed in an update."]}
 ResourceQuota:
+  - {set: {spec/hard: {"pods": "1.5", "x": "1"}}, errors: ["spec.hard[pods]: Invalid value: \"1.5\": must be an integer", "spec.hard[x]: Invalid value: \"x\": must be a standard resource type or fully qualified", "spec.hard[x]: Invalid value: \"x\": must be a standard resource for quota"]}
+  - {set: {spec/scopes: ["NotBestEffort"]}, operation: update, errors: ["spec.scopes: Invalid value: [\"NotBestEffort\"]: field is immutable"]}
+  - {set: {spec/hard: {"configmaps": "1", "count/pods": "1"}, spec/scopes: ["NotBestEffort"]}, errors: ["spec.scopes: Invalid value: [\"NotBestEffort\"]: unsupported scope applied to resource"]}
+  - {set: {spec/scopes: ["BestEffort", "NotBestEffort", "Some"]}, errors: ["spec.scopes: Invalid value: [\"BestEffort\",\"NotBestEffort\",\"Some\"]: unsupported scope", "spec.scopes: Invalid value: [\"BestEffort\",\"NotBestEffort\",\"Some\"]: conflicting scopes"]}
   - {set: {spec/hard: {"/a":"500m"}}, errors: ["spec.hard[/a]: Invalid value: \"/a\": prefix part must be non-empty","spec.hard[/a]: Invalid value: \"500m\": must be an integer"]}
   - {set: {spec/hard: {"example.com/a":"500m"}}, errors: ["spec.hard[example.com/a]: Invalid value: \"500m\": must be an integer"]}
   - {set: {spec/hard: {"spec.ingressClassName":"500m"}}, errors: ["spec.hard[spec.ingressClassName]: Invalid value: \"spec.ingressClassName\": must be a standard resource type or fully qualified","spec.hard[spec.ingressClassName]: Invalid value: \"spec.ingressClassName\": must be a standard resource for quota"]}
@@ -487,14 +559,15 @@ ResourceQuota:
   - {set: {spec/scopeSelector/matchExpressions/0/operator: "DoesNotExist", spec/scopeSelector/matchExpressions/0/values/0: "b"}, errors: ["spec.scopeSelector.matchExpressions.scopeName: Invalid value: \"\": unsupported scope","spec.scopeSelector.matchExpressions.values: Invalid value: [\"b\"]: must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector"]}
   - {set: {spec/scopes/0: "hostPort"}, errors: ["spec.scopes: Invalid value: [\"hostPort\"]: unsupported scope"]}
   - {set: {spec/scopes/1: "NotBestEffort"}, errors: ["spec.scopes: Invalid value: [\"BestEffort\",\"NotBestEffort\"]: conflicting scopes"]}
-  - {set: {spec: {}}, as: change, errors: ["spec.scopes: Invalid value: null: field is immutable"]}
-  - {set: {status/hard: {"cpu":"-1"}}, as: status, errors: ["status.hard[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {status/hard: {"example.com/a":"500m"}}, as: status, errors: ["status.hard[example.com/a]: Invalid value: \"500m\": must be an integer"]}
-  - {set: {status/hard: {"nil":"500m"}}, as: status, errors: ["status.hard[nil]: Invalid value: \"nil\": must be a standard resource type or fully qualified","status.hard[nil]: Invalid value: \"nil\": must be a standard resource for quota"]}
-  - {set: {status/used: {"cpu":"-1"}}, as: status, errors: ["status.used[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
-  - {set: {status/used: {"https":"500m"}}, as: status, errors: ["status.used[https]: Invalid value: \"https\": must be a standard resource type or fully qualified","status.used[https]: Invalid value: \"https\": must be a standard resource for quota"]}
-  - {set: {status/used: {"services.loadbalancers":"500m"}}, as: status, errors: ["status.used[services.loadbalancers]: Invalid value: \"500m\": must be an integer"]}
+  - {set: {spec: {}}, operation: update, errors: ["spec.scopes: Invalid value: null: field is immutable"]}
+  - {set: {status/hard: {"cpu":"-1"}}, operation: update_status, errors: ["status.hard[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
+  - {set: {status/hard: {"example.com/a":"500m"}}, operation: update_status, errors: ["status.hard[example.com/a]: Invalid value: \"500m\": must be an integer"]}
+  - {set: {status/hard: {"nil":"500m"}}, operation: update_status, errors: ["status.hard[nil]: Invalid value: \"nil\": must be a standard resource type or fully qualified","status.hard[nil]: Invalid value: \"nil\": must be a standard resource for quota"]}
+  - {set: {status/used: {"cpu":"-1"}}, operation: update_status, errors: ["status.used[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
+  - {set: {status/used: {"https":"500m"}}, operation: update_status, errors: ["status.used[https]: Invalid value: \"https\": must be a standard resource type or fully qualified","status.used[https]: Invalid value: \"https\": must be a standard resource for quota"]}
+  - {set: {status/used: {"services.loadbalancers":"500m"}}, operation: update_status, errors: ["status.used[services.loadbalancers]: Invalid value: \"500m\": must be an integer"]}
 LimitRange:
+  - {set: {spec/limits/0/min/cpu: "3"}, errors: ["spec.limits[0].min[cpu]: Invalid value: \"3\": min value 3 is greater than max value 2", "spec.limits[0].defaultRequest[cpu]: Invalid value: \"500m\": min value 3 is greater than default request value 500m", "spec.limits[0].default[cpu]: Invalid value: \"1\": min value 3 is greater than default value 1"]}
   - {set: {spec/limits/0/defaultRequest: {"A":"500m"}}, errors: ["spec.limits[0].defaultRequest[A]: Invalid value: \"A\": must be a standard resource type or fully qualified","spec.limits[0].defaultRequest[A]: Invalid value: \"A\": must be a standard resource for containers"]}
   - {set: {spec/limits/0/defaultRequest: {"limits.cpu":"500m"}}, errors: ["spec.limits[0].defaultRequest[limits.cpu]: Invalid value: \"limits.cpu\": must be a standard resource for containers"]}
   - {set: {spec/limits/0/default: {"requests.cpu":"500m"}}, errors: ["spec.limits[0].default[requests.cpu]: Invalid value: \"requests.cpu\": must be a standard resource for containers","spec.limits[0].defaultRequest[requests.cpu]: Invalid value: \"requests.cpu\": must be a standard resource for containers"]}
@@ -506,16 +579,19 @@ LimitRange:
   - {set: {spec/limits/0/type: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.limits[0].type: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {spec/limits/1/type: "10.0.0.1"}, errors: ["spec.limits[1].type: Invalid value: \"10.0.0.1\": must be a standard limit type or fully qualified"]}
 node.k8s.io/RuntimeClass:
+  - {set: {handler: ""}, errors: ["handler: Required value"]}
+  - {set: {handler: "kata"}, operation: update, errors: ["handler: Invalid value: \"kata\": field is immutable"]}
   - {set: {handler: "10.0.0.1"}, errors: ["handler: Invalid value: \"10.0.0.1\": must not contain dots"]}
   - {set: {handler: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["handler: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be no more than 63 bytes"]}
   - {set: {handler: null}, errors: ["handler: Required value"]}
-  - {set: {handler: null}, as: change, errors: ["handler: Required value","handler: Invalid value: null: field is immutable"]}
+  - {set: {handler: null}, operation: update, errors: ["handler: Required value","handler: Invalid value: null: field is immutable"]}
   - {set: {overhead/podFixed: {"cpu":"-1"}}, errors: ["overhead.podFixed.limits[cpu]: Invalid value: \"-1\": must be greater than or equal to 0"]}
   - {set: {overhead/podFixed: {"imagePullSecrets":"500m"}}, errors: ["overhead.podFixed.limits[imagePullSecrets]: Invalid value: \"imagePullSecrets\": must be a standard resource type or fully qualified","overhead.podFixed.limits[imagePullSecrets]: Invalid value: \"imagePullSecrets\": must be a standard resource for containers"]}
   - {set: {scheduling/tolerations/0/tolerationSeconds: 2}, errors: ["scheduling.tolerations[0].operator: Invalid value: \"\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","scheduling.tolerations[0].effect: Invalid value: \"\": effect must be 'NoExecute' when `tolerationSeconds` is set"]}
   - {set: {scheduling/tolerations/0/operator: "address"}, errors: ["scheduling.tolerations[0].operator: Invalid value: \"address\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","scheduling.tolerations[0].operator: Unsupported value: \"address\": supported values: \"Equal\", \"Exists\""]}
   - {set: {scheduling/tolerations/0/effect: "web"}, errors: ["scheduling.tolerations[0].operator: Invalid value: \"\": operator must be Exists when `key` is empty, which means \"match all values and all keys\"","scheduling.tolerations[0].effect: Unsupported value: \"web\": supported values: \"NoSchedule\", \"PreferNoSchedule\", \"NoExecute\""]}
 apiregistration.k8s.io/APIService:
+  - {set: {spec/version: "v2"}, errors: ["metadata.name: Invalid value: \"v1.example.com\": must be `spec.version+\".\"+spec.group`: \"v2.example.com\""]}
   - {set: {spec/version: ""}, errors: ["metadata.name: Invalid value: \"v1.example.com\": must be `spec.version+\".\"+spec.group`: \".example.com\"","spec.version: Required value"]}
   - {set: {spec/groupPriorityMinimum: -1}, errors: ["spec.groupPriorityMinimum: Invalid value: -1: must be positive and less than 20000"]}
   - {set: {spec/versionPriority: -1}, errors: ["spec.versionPriority: Invalid value: -1: must be positive and less than 1000"]}
@@ -534,6 +610,7 @@ admissionregistration.k8s.io/ValidatingWebhookConfiguration:
   - {set: {webhooks/0/timeoutSeconds: -1}, errors: ["webhooks[0].timeoutSeconds: Invalid value: -1: the timeout value must be between 1 and 30 seconds"]}
   - {set: {webhooks/1/admissionReviewVersions/0: "sleep"}, errors: ["webhooks[1].name: Required value","webhooks[1].sideEffects: Required value: must specify one of None, NoneOnDryRun","webhooks[1].clientConfig: Required value: exactly one of url or service is required","webhooks[1].admissionReviewVersions: Invalid value: [\"sleep\"]: must include at least one of v1, v1beta1"]}
 flowcontrol.apiserver.k8s.io/FlowSchema:
+  - {set: {spec/matchingPrecedence: 0, spec/priorityLevelConfiguration: null}, errors: ["spec.matchingPrecedence: Invalid value: 0: must be a positive value", "spec.priorityLevelConfiguration.name: Required value: must reference a priority level"]}
   - {set: {spec/distinguisherMethod/type: "::1"}, errors: ["spec.distinguisherMethod.type: Unsupported value: \"::1\": supported values: \"ByNamespace\", \"ByUser\""]}
   - {set: {spec/matchingPrecedence: -1}, errors: ["spec.matchingPrecedence: Invalid value: -1: must be a positive value"]}
   - {set: {spec/matchingPrecedence: 70000}, errors: ["spec.matchingPrecedence: Invalid value: 70000: must not be greater than 10000"]}
@@ -542,17 +619,17 @@ storage.k8s.io/VolumeAttachment:
   - {set: {spec: {}}, errors: ["spec.attacher: Required value","spec.source: Required value: must specify exactly one of inlineVolumeSpec and persistentVolumeName","spec.nodeName: Required value"]}
   - {set: {spec/nodeName: "10.0.0.0/8"}, errors: ["spec.nodeName: Invalid value: \"10.0.0.0/8\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
 storage.k8s.io/CSIDriver:
-  - {set: {spec/attachRequired: false}, as: change, errors: ["spec.attachRequired: Invalid value: false: field is immutable"]}
+  - {set: {spec/attachRequired: false}, operation: update, errors: ["spec.attachRequired: Invalid value: false: field is immutable"]}
   - {set: {spec/fsGroupPolicy: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx"}, errors: ["spec.fsGroupPolicy: Unsupported value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": supported values: \"File\", \"None\", \"ReadWriteOnceWithFSType\""]}
   - {set: {spec/volumeLifecycleModes/0: "web"}, errors: ["spec.volumeLifecycleModes[0]: Unsupported value: \"web\": supported values: \"Ephemeral\", \"Persistent\""]}
-  - {set: {spec/volumeLifecycleModes/0: "spec.volumes"}, as: change, errors: ["spec.volumeLifecycleModes[0]: Unsupported value: \"spec.volumes\": supported values: \"Ephemeral\", \"Persistent\"","spec.volumeLifecycleModes: Invalid value: [\"spec.volumes\"]: field is immutable"]}
+  - {set: {spec/volumeLifecycleModes/0: "spec.volumes"}, operation: update, errors: ["spec.volumeLifecycleModes[0]: Unsupported value: \"spec.volumes\": supported values: \"Ephemeral\", \"Persistent\"","spec.volumeLifecycleModes: Invalid value: [\"spec.volumes\"]: field is immutable"]}
 storage.k8s.io/CSINode:
   - {set: {spec/drivers/0/allocatable/count: -1}, errors: ["spec.drivers[0].allocatable.count: Invalid value: -1: must be greater than or equal to 0"]}
   - {set: {spec/drivers/0: {}}, errors: ["spec.drivers[0].name: Required value","spec.drivers[0].nodeID: Required value"]}
 storage.k8s.io/VolumeAttributesClass:
   - {set: {driverName: null}, errors: ["driverName: Required value"]}
-  - {set: {driverName: null}, as: change, errors: ["driverName: Required value","driverName: Forbidden: updates to driverName are forbidden."]}
-  - {set: {parameters: {"cpu":"-1"}}, as: change, errors: ["parameters: Forbidden: updates to parameters are forbidden."]}
+  - {set: {driverName: null}, operation: update, errors: ["driverName: Required value","driverName: Forbidden: updates to driverName are forbidden."]}
+  - {set: {parameters: {"cpu":"-1"}}, operation: update, errors: ["parameters: Forbidden: updates to parameters are forbidden."]}
   - {set: {parameters: null}, errors: ["parameters: Required value: must contain at least one key/value pair"]}
 admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding:
   - {set: {spec/policyName: "tcpSocket"}, errors: ["spec.policyName: Invalid value: \"tcpSocket\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
@@ -561,3 +638,6 @@ admissionregistration.k8s.io/ValidatingAdmissionPolicyBinding:
 admissionregistration.k8s.io/MutatingAdmissionPolicyBinding:
   - {set: {spec/policyName: "/a/../b"}, errors: ["spec.policyName: Invalid value: \"/a/../b\": a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"]}
   - {set: {spec: {}}, errors: ["spec.policyName: Required value"]}
+Event:
+  - {set: {involvedObject/namespace: "m"}, errors: ["involvedObject.namespace: Invalid value: \"m\": does not match event.namespace"]}
+  - {set: {involvedObject: {}, metadata/namespace: "default"}, errors: []}

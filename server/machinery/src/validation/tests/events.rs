@@ -4,23 +4,6 @@ use super::*;
 use crate::json::json;
 
 #[test]
-fn an_event_is_in_the_namespace_of_its_object() {
-    assert_create_errors(
-        "Event",
-        &[("/involvedObject/namespace", json!("m"))],
-        &["involvedObject.namespace: Invalid value: \"m\": does not match event.namespace"],
-    );
-    assert_create_errors(
-        "Event",
-        &[
-            ("/involvedObject", json!({})),
-            ("/metadata/namespace", json!("default")),
-        ],
-        &[],
-    );
-}
-
-#[test]
 fn events_of_events_k8s_io_are_checked_strictly_and_change_only_their_series() {
     let group = "events.k8s.io";
     let valid = valid_objects()

@@ -4,18 +4,6 @@ use super::*;
 use crate::json::json;
 
 #[test]
-fn api_services_need_a_matching_name() {
-    assert_create_errors(
-        "APIService",
-        &[("/spec/version", json!("v2"))],
-        &[
-            "metadata.name: Invalid value: \"v1.example.com\": must be `spec.version+\".\"+spec.group`: \
-           \"v2.example.com\"",
-        ],
-    );
-}
-
-#[test]
 fn webhooks_need_a_complete_configuration() {
     for kind in [
         "ValidatingWebhookConfiguration",
