@@ -24,6 +24,12 @@ use crate::panics;
 const HEADROOM_DIVISOR: usize = 16;
 const MIN_HEADROOM: usize = 4;
 
+/// A client that has at most one in this many connections keeps its busy ones.
+const SHARE_DIVISOR: usize = 64;
+
+/// Anyone can open a connection without credentials, so it counts as this many when clients are compared.
+const ANONYMOUS_WEIGHT: usize = 4;
+
 /// A connection that has been idle for less than this may have a request in flight, and is not evicted.
 const MIN_IDLE_MS: u64 = 50;
 
@@ -215,7 +221,8 @@ impl ConnectionLimiter {
                 open,
                 max = self.max,
                 closed = evicted,
-                "too many connections; closing idle ones or those of the client with the most, new connections wait for a free slot"
+                "too many connections; closing idle ones or those of the client with the most. The limit follows the open \
+                 file limit and, for the Kubernetes API, --api-max-connections"
             );
         }
     }
@@ -226,35 +233,44 @@ fn millis_since(epoch: Instant) -> u64 {
 }
 
 impl Registry {
-    /// Evicts up to `count` connections, and returns how many. If the client with the most connections has more than
-    /// that, they are its own, even if they are busy. Otherwise, they are those that have been idle longest.
+    /// Evicts up to `count` connections, the longest idle ones first, and returns how many. A busy one is evicted only
+    /// if it belongs to the client with the most connections, and that client has more than [`SHARE_DIVISOR`] allows.
     fn evict(&self, count: usize, now: u64) -> usize {
         let all = self.connections.values();
         let (leaving, mut candidates): (Vec<_>, Vec<_>) =
             all.partition(|state| state.is_evicted.load(Ordering::Relaxed));
-        let mut counts = HashMap::<ClientId, usize>::new();
+        let mut weights = HashMap::<ClientId, usize>::new();
         for state in &candidates {
-            *counts.entry(state.client.id()).or_default() += 1;
+            match state.client.id() {
+                ClientId::UNKNOWN | ClientId::ANONYMOUS => {
+                    *weights.entry(ClientId::ANONYMOUS).or_default() += ANONYMOUS_WEIGHT
+                }
+                client => *weights.entry(client).or_default() += 1,
+            }
         }
-        let largest = counts
-            .into_iter()
-            .max_by_key(|&(_, connections)| connections);
+        let largest = weights.into_iter().max_by_key(|&(_, weight)| weight);
         let largest = largest
-            .filter(|&(client, connections)| client != ClientId::UNKNOWN && connections > count);
+            .filter(|&(_, weight)| weight > 1 + candidates.len() / SHARE_DIVISOR)
+            .map(|(client, _)| client);
         let idle_since = |state: &ConnectionState| state.idle_since.load(Ordering::Relaxed);
-        candidates.retain(|state| match largest {
-            Some((client, _)) => state.client.id() == client,
-            None => !state.is_busy() && idle_since(state) + MIN_IDLE_MS <= now,
+        candidates.retain(|state| match (state.client.id(), largest) {
+            // These are the new connections, for which the largest client has to make room.
+            (ClientId::UNKNOWN, Some(largest)) if largest != ClientId::ANONYMOUS => false,
+            (client, _) => {
+                Some(client) == largest
+                    || !state.is_busy() && idle_since(state) + MIN_IDLE_MS <= now
+            }
         });
         // Other threads change these keys meanwhile, so each is read once.
         candidates.sort_by_cached_key(|state| (state.is_busy(), idle_since(state)));
         candidates.truncate(count.saturating_sub(leaving.len()));
         for state in &candidates {
-            state.is_evicted.store(true, Ordering::Relaxed);
             // A watch would use all of the time for a graceful shutdown, while new clients wait.
-            state
-                .is_aborted
-                .fetch_or(largest.is_some() && state.is_busy(), Ordering::Relaxed);
+            state.is_aborted.fetch_or(
+                Some(state.client.id()) == largest && state.is_busy(),
+                Ordering::Relaxed,
+            );
+            state.is_evicted.store(true, Ordering::Relaxed);
             state.eviction.notify_one();
         }
         candidates.len()
@@ -264,7 +280,9 @@ impl Registry {
 impl ConnectionSlot {
     /// Resolves when the connection is evicted.
     pub(super) async fn evicted(&self) {
-        self.state.eviction.notified().await;
+        if !self.state.is_evicted.load(Ordering::Relaxed) {
+            self.state.eviction.notified().await;
+        }
     }
 }
 
@@ -478,6 +496,39 @@ mod tests {
         assert!(register(&limiter, REMOTE).is_some());
         let evicted: Vec<_> = (0..16).filter(|&id| is_evicted(&open[id])).collect();
         assert_eq!(evicted, [5, 6, 7, 8, 9, 10, 11, 12]);
+    }
+
+    #[test]
+    fn a_full_port_closes_busy_connections_only_of_a_client_that_has_many() {
+        // Each case has a DaemonSet, sockets that send nothing, and kubelets in the remaining slots.
+        for (daemons, silent, expected) in [
+            (300, 200, [false, true, false]),
+            (100, 10, [true, false, false]),
+            (5, 0, [false; 3]),
+        ] {
+            let limiter = ConnectionLimiter::new(2000, 1);
+            let slots: Vec<_> = (0..1000)
+                .filter_map(|_| register(&limiter, REMOTE))
+                .collect();
+            let (daemons, rest) = slots.split_at(daemons);
+            let (silent, kubelets) = rest.split_at(silent);
+            daemons
+                .iter()
+                .for_each(|slot| slot.state.client.set_authenticated("kube-proxy"));
+            kubelets
+                .iter()
+                .for_each(|slot| slot.state.client.set_authenticated(&slot.id.to_string()));
+            let _watches: Vec<_> = daemons
+                .iter()
+                .chain(kubelets)
+                .map(|slot| ActiveRequest::new(&slot.state))
+                .collect();
+            limiter.registry.lock().evict(125, u64::MAX);
+            assert_eq!(
+                [daemons, silent, kubelets].map(|slots| slots.iter().any(is_evicted)),
+                expected
+            );
+        }
     }
 
     #[test]
