@@ -214,13 +214,9 @@ fn many_references_to_a_large_object_do_not_block_a_thread() {
         );
     }
     // This request would decode the pod for many minutes.
-    let mut connection = api.connect();
-    connection
-        .write(&http_client::get(
-            "/api/v1/namespaces/default/services/web:http/proxy/",
-        ))
-        .unwrap();
-    for _ in 0..4 {
-        api.read(CONFIG_MAPS);
-    }
+    let api = api.restart_with(&["--request-timeout=2s".to_owned()]);
+    api.send(&http_client::get(
+        "/api/v1/namespaces/default/services/web:http/proxy/",
+    ))
+    .ok(504);
 }

@@ -214,7 +214,14 @@ impl Handler {
                 .flow_control
                 .seat(self.classifier.flow(context, &request.auth.user), class, 0)
                 .await?;
-            self.registry.proxy_location(&request.target).await?
+            let deadline =
+                tokio::time::Instant::now().checked_add(self.registry.options.request_timeout);
+            super::filters::deadline::enforce(
+                deadline,
+                true,
+                std::pin::pin!(self.registry.proxy_location(&request.target)),
+            )
+            .await?
         };
         let query = info
             .uri

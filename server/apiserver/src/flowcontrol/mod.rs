@@ -74,8 +74,8 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(15);
 /// before.
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 
-/// How many requests may wait outside of any queue: for their authentication or authorization, and as many for their
-/// rejection.
+/// How many requests may wait outside of any queue: for their authentication, and as many for their rejection.
+/// A quarter as many of one tenant may wait for their authorization.
 const MAX_UNQUEUED: usize = 4096;
 
 /// How many deletes of the built-in controllers may wait for the same webhooks. Upstream has as many GC workers.
@@ -301,7 +301,9 @@ pub(crate) struct FlowControl {
     /// The seats of exempt requests, for reads and for writes, and the queue that they share.
     exempt_seats: [Semaphore; 2],
     exempt_queue: Semaphore,
-    unclassified: Semaphore,
+    authenticating: Semaphore,
+    /// Shared by the tenants whose names have the same hash.
+    authorizing: [Semaphore; 16],
     rejected: Semaphore,
     levels: Mutex<HashMap<String, Arc<Level>>>,
     flows: Mutex<HashMap<String, Arc<Flow>>>,
@@ -340,7 +342,8 @@ impl Default for FlowControl {
         Self {
             exempt_seats: SEATS_PER_SHARE.map(|seats| Semaphore::new(seats * DEFAULT_SHARES)),
             exempt_queue: Semaphore::new(8 * DEFAULT_QUEUE_LENGTH),
-            unclassified: Semaphore::new(MAX_UNQUEUED),
+            authenticating: Semaphore::new(MAX_UNQUEUED),
+            authorizing: std::array::from_fn(|_| Semaphore::new(MAX_UNQUEUED / 4)),
             rejected: Semaphore::new(MAX_UNQUEUED),
             levels: Mutex::default(),
             flows: Mutex::default(),
@@ -352,12 +355,19 @@ impl FlowControl {
     /// Runs the steps of a request before its flow is known. Fails if they have to wait, and too many others do.
     pub(crate) async fn run_unclassified<T>(
         &self,
+        user: Option<&UserInfo>,
         mut steps: Pin<&mut impl Future<Output = Result<T, Status>>>,
     ) -> Result<T, Status> {
         if let Some(result) = poll_immediate(steps.as_mut()).await {
             return result;
         }
-        let _seat = try_seat(&self.unclassified)?;
+        let _seat = try_seat(match user.filter(|user| user.name != ANONYMOUS_USER) {
+            Some(user) => {
+                &self.authorizing
+                    [crc32c::crc32c(tenant(user).as_bytes()) as usize % self.authorizing.len()]
+            }
+            None => &self.authenticating,
+        })?;
         steps.await
     }
 
@@ -623,7 +633,7 @@ mod tests {
         let wait = || {
             Box::pin(async {
                 flow_control
-                    .run_unclassified::<()>(std::pin::pin!(std::future::pending()))
+                    .run_unclassified::<()>(None, std::pin::pin!(std::future::pending()))
                     .await
             })
         };
@@ -634,10 +644,17 @@ mod tests {
                 .all(|request| request.now_or_never().is_none())
         );
         assert!(wait().now_or_never().unwrap().is_err());
+        let (kubelet, barrier) = (UserInfo::default(), std::pin::pin!(std::future::pending()));
+        assert!(
+            flow_control
+                .run_unclassified::<()>(Some(&kubelet), barrier)
+                .now_or_never()
+                .is_none()
+        );
         let cached = std::pin::pin!(async { Ok(()) });
         assert!(
             flow_control
-                .run_unclassified(cached)
+                .run_unclassified(None, cached)
                 .now_or_never()
                 .unwrap()
                 .is_ok()

@@ -172,7 +172,12 @@ impl Handler {
             (context.response_permit, context.response_budget) = Default::default();
             let auth = self
                 .flow_control
-                .run_unclassified(pin!(self.authenticate_and_authorize(context)))
+                .run_unclassified(None, pin!(self.authenticate_request(context)))
+                .await?;
+            let user = auth.user.clone();
+            let auth = self
+                .flow_control
+                .run_unclassified(Some(&user), pin!(self.authorize_request(context, auth)))
                 .await?;
             let response = self.route(context, &auth).await;
             if context.is_forwarded {
@@ -213,7 +218,7 @@ impl Handler {
         proxy::hold(response, std::mem::take(&mut context.audit_context))
     }
 
-    async fn authenticate_and_authorize(
+    async fn authenticate_request(
         &self,
         context: &mut RequestContext<'_>,
     ) -> Result<AuthContext, Status> {
@@ -234,7 +239,7 @@ impl Handler {
                 authenticated.as_ref().ok().map(|auth| &*auth.user),
             );
         }
-        let mut auth = authenticated.map_err(|message| {
+        let auth = authenticated.map_err(|message| {
             tracing::debug!(error = message, peer = %peer.address, "cannot authenticate a request to the Kubernetes API");
             audit_context.annotate("holdfast/authentication-failure", &message);
             Status::new(Reason::Unauthorized, "Unauthorized")
@@ -243,6 +248,19 @@ impl Handler {
             peer.client.set_authenticated(tenant(&auth.user));
         }
         context.user = Some(auth.user.clone());
+        Ok(auth)
+    }
+
+    async fn authorize_request(
+        &self,
+        context: &mut RequestContext<'_>,
+        mut auth: AuthContext,
+    ) -> Result<AuthContext, Status> {
+        let RequestContext {
+            info,
+            audit_context,
+            ..
+        } = context;
         if Self::is_impersonating(&info.headers) {
             Box::pin(self.impersonate(&mut auth, &info.headers)).await?;
             audit_context.record_impersonation(&auth.user);
