@@ -88,7 +88,12 @@ fn request(
         // This fails if another request is pending, which must not be lost.
         fs::hard_link(&complete, file)
     };
-    write().map_err(|error| format!("cannot write {}: {error}", file.display()))?;
+    write().map_err(|error| match error.kind() {
+        std::io::ErrorKind::AlreadyExists => {
+            "an earlier request is still pending; try again".to_owned()
+        }
+        _ => format!("cannot write {}: {error}", file.display()),
+    })?;
     let deadline = Instant::now() + REQUEST_TIMEOUT;
     while file.exists() || !is_done() {
         let still_running = running_topology(path);
