@@ -26,7 +26,6 @@ run() {
 }
 run compare --quick --servers holdfast
 run compare --quick --servers holdfast --members 3 --tls
-run compare --quick --api
 run catchup --servers holdfast --mib 32 --seconds 15
 run access --servers holdfast --rounds 3
 run objects --servers holdfast --rounds 3 --crds 100

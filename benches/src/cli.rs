@@ -163,8 +163,6 @@ mod tests {
             ("latency --loads writes:0", ValueValidation),
             ("latency --sync-ms=-1", ValueValidation),
             ("fanout --endpoints a:1 --topology zones", ArgumentConflict),
-            ("compare --api --tls", ArgumentConflict),
-            ("compare --api --servers etcd", ArgumentConflict),
             ("compare --quick --seconds 5", ArgumentConflict),
             ("fanout --servers etcd --dry-run", ArgumentConflict),
             ("fanout --endpoints a:1 --members 3", ArgumentConflict),

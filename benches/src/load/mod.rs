@@ -158,19 +158,6 @@ impl Workload {
         )
     }
 
-    /// Whether the workload can also run against the Kubernetes API.
-    fn supports_kubernetes_api(self) -> bool {
-        matches!(
-            self,
-            Workload::Create
-                | Workload::Update
-                | Workload::Get
-                | Workload::ListAll
-                | Workload::WatchStreams
-                | Workload::Fill
-        )
-    }
-
     /// Whether the recorded latency is per operation. Most watch workloads only record the latency of puts.
     pub(crate) fn has_latency(self) -> bool {
         !matches!(
@@ -207,8 +194,6 @@ pub(crate) struct Plan {
     pub(crate) keys: u64,
     /// In bytes.
     pub(crate) value_size: usize,
-    /// Whether to use the Kubernetes API, with one ConfigMap per key.
-    pub(crate) is_api: bool,
     /// Unmeasured time before the measurement.
     pub(crate) warm_up: Duration,
     /// Measured time.
@@ -281,7 +266,7 @@ impl Plan {
             prefix: workload.prefix(),
             keys,
             value_size,
-            is_api: false,
+
             warm_up: Duration::from_secs(1),
             duration: Duration::from_secs(10),
             threads: (cores / 2).clamp(1, 4),
@@ -451,26 +436,18 @@ pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
         (1..=1 << 32).contains(&plan.keys),
         "a run needs between 1 and 2^32 keys"
     );
-    ensure!(
-        !plan.is_api || plan.workload.supports_kubernetes_api(),
-        "`{}` does not support the Kubernetes API",
-        plan.workload.name()
-    );
     let mut revisions = Vec::new();
-    // Kubernetes API watchers expect only MODIFIED events, so the objects must exist beforehand.
-    if plan.workload.reads_keys() || (plan.is_api && plan.workload == Workload::WatchStreams) {
+    if plan.workload.reads_keys() {
         revisions = unary::fill(plan)?.1;
     }
-    if !plan.is_api {
-        catch_up(plan)?;
-    }
+    catch_up(plan)?;
     match plan.workload {
         Workload::Fill => Ok(unary::fill(plan)?.0),
         Workload::Watch
         | Workload::WatchPaced
         | Workload::WatchStreams
         | Workload::WatchConnections
-        | Workload::WatchKeys => watch::run(plan, &revisions),
+        | Workload::WatchKeys => watch::run(plan),
         Workload::WatchIdle => watch::idle::run(plan),
         Workload::WatchProgress => watch::progress::run(plan),
         Workload::WatchLag => watch::lag::run(plan),

@@ -1,4 +1,4 @@
-//! Workloads of unary requests, over etcd's gRPC API or the Kubernetes API.
+//! Workloads of unary requests.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 
@@ -14,14 +13,13 @@ use crate::latency::Histogram;
 use crate::load::drive::{self, RunControl, Schedule, WorkerId};
 use crate::load::pacer::Pacer;
 use crate::load::{Outcome, PAGE_SIZE, Plan, Sample, Workload, measure, outcome};
-use crate::wire::{Channel, ConfigMapRequests, KEY_DIGITS, Method, Request, ResponseSummary};
+use crate::wire::{Channel, KEY_DIGITS, Method, Request, ResponseSummary};
 
 /// A day: longer than any run.
 const NO_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
 /// Minimum rate for preloading keys, even if the run itself is slower. The default 1,000 keys take one second.
 const MIN_FILL_RATE: f64 = 1_000.0;
-/// Distinct from the seeds of all other workers, so that an update never repeats a preloaded value. The Kubernetes API
-/// creates no revision for a no-op update.
+/// Distinct from the seeds of all other workers, so that an update never repeats a preloaded value.
 const FILL_SEED: u64 = 1 << 32;
 
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
@@ -154,25 +152,16 @@ pub(crate) fn check_revision(response: &ResponseSummary) -> Result<()> {
 
 /// The request templates of a workload.
 #[derive(Clone)]
-enum Requests {
-    Etcd {
-        method: Method,
-        request: Request,
-        /// For the pages after the first.
-        next_page: Option<Request>,
-    },
-    Api(ConfigMapRequests),
+struct Requests {
+    method: Method,
+    request: Request,
+    /// For the pages after the first.
+    next_page: Option<Request>,
 }
 
 impl Requests {
     fn new(plan: &Plan) -> Result<Requests> {
         let (endpoint, prefix) = (plan.endpoints[0], &plan.prefix);
-        if plan.is_api {
-            return Ok(Requests::Api(ConfigMapRequests::new(
-                endpoint,
-                plan.value_size,
-            )?));
-        }
         let limit = PAGE_SIZE.cast_signed();
         let (path, request, next_page) = match plan.workload {
             Workload::Create | Workload::Update => {
@@ -192,7 +181,7 @@ impl Requests {
             plan.keys.to_string().len() <= KEY_DIGITS + 1,
             "keys must fit their digits"
         );
-        Ok(Requests::Etcd {
+        Ok(Requests {
             method: Method::new(endpoint, path)?,
             request,
             next_page,
@@ -338,37 +327,19 @@ impl Worker {
     /// the response's revision.
     async fn send(&mut self, key: u64, revision: i64) -> Result<(u64, i64)> {
         let (channel, random) = (&mut self.channel, &mut self.random);
-        match &mut self.requests {
-            Requests::Etcd {
-                method,
-                request,
-                next_page,
-            } => {
-                let request = match next_page {
-                    Some(next_page) if key > 0 => next_page.fill(key - 1, revision, random),
-                    _ => request.fill(key, revision, random),
-                };
-                let response = channel.call(method, request).await?;
-                check_revision(&response)?;
-                // Field 2 is `kvs` in a range response, and `succeeded` in a transaction response.
-                let count = u64::from(response.counts[2]) + response.numbers[2];
-                Ok((count, response.revision))
-            }
-            Requests::Api(objects) => {
-                let (head, body) = match self.workload {
-                    Workload::Get => (objects.get(key)?, Bytes::new()),
-                    Workload::ListAll => (objects.list()?, Bytes::new()),
-                    _ => objects.put(key, revision, random)?,
-                };
-                let (count, found) = objects
-                    .receive(channel.send_http(head, body).await?)
-                    .await?;
-                ensure!(
-                    found > revision,
-                    "a response has revision {found}, which is not after {revision}"
-                );
-                Ok((count, found))
-            }
-        }
+        let Requests {
+            method,
+            request,
+            next_page,
+        } = &mut self.requests;
+        let request = match next_page {
+            Some(next_page) if key > 0 => next_page.fill(key - 1, revision, random),
+            _ => request.fill(key, revision, random),
+        };
+        let response = channel.call(method, request).await?;
+        check_revision(&response)?;
+        // Field 2 is `kvs` in a range response, and `succeeded` in a transaction response.
+        let count = u64::from(response.counts[2]) + response.numbers[2];
+        Ok((count, response.revision))
     }
 }

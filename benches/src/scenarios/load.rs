@@ -27,10 +27,7 @@ pub(crate) struct Args {
     /// Watchers on all streams together, in watch workloads
     #[arg(long, value_name = "N", value_parser = args::at_least::<usize>(1))]
     watchers: Option<usize>,
-    /// Use ConfigMaps through the Kubernetes API of an empty node, whose HTTP URL is in --endpoints. Supports create,
-    /// update, get, list-10000, watch-streams and fill
-    #[arg(long)]
-    api: bool,
+
     #[command(flatten)]
     plan: PlanArgs,
     #[command(flatten)]
@@ -53,7 +50,6 @@ pub(crate) fn main(args: &Args) -> Result<()> {
     set(&mut plan.threads, args.threads);
     set(&mut plan.streams, args.streams);
     set(&mut plan.watchers, args.watchers);
-    plan.is_api = args.api;
     plan.adjust(&args.plan)?;
     let outcome = load::run(&plan)?;
     console::print(serde_json::to_string_pretty(&outcome)?)

@@ -4,7 +4,6 @@
 mod admin;
 mod buffered;
 mod client;
-mod config_maps;
 mod endpoint;
 mod event;
 mod fields;
@@ -15,7 +14,6 @@ mod scan;
 
 pub(crate) use admin::AdminClient;
 pub(crate) use client::{Channel, Method, STREAM_WINDOW, Stream, connect, connect_with};
-pub(crate) use config_maps::{ConfigMapRequests, EventCounter};
 pub(crate) use endpoint::Endpoint;
 pub(crate) use event::Event;
 pub(crate) use message::{framed, take_message};

@@ -129,11 +129,7 @@ fn errors_name_their_cause_and_usage_errors_exit_with_2() {
             2,
             "only apply to watch workloads",
         ),
-        (
-            "compare --api --workloads=put",
-            2,
-            "`put` is not one of create",
-        ),
+        ("compare --workloads=create", 2, "`create` is not one of"),
         (
             "compare --servers=etcd --holdfast=x",
             2,

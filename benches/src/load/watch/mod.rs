@@ -18,7 +18,6 @@ use writers::{Clock, Writers};
 
 use crate::latency::Histogram;
 use crate::load::drive::{self, ConnectionSpec, RunControl, Schedule, WorkerId};
-use crate::load::unary::Workers;
 use crate::load::{Fanout, Outcome, Plan, Sample, Workload, outcome, partition};
 use crate::wire::{Channel, Event};
 
@@ -33,25 +32,15 @@ struct Shared {
 }
 
 /// Runs the writers for the plan's duration, then waits until every watcher has received every event. The measurement
-/// includes that wait, so a server gains nothing by falling behind. For the Kubernetes API, `revisions` holds the
-/// revision of each object.
-pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
-    let readers = if plan.is_api {
-        ensure!(
-            plan.streams == plan.watchers && plan.rate.is_none(),
-            "with the Kubernetes API, each watcher has its own stream, and there is no rate"
-        );
-        let last = revisions.iter().max().context("a watch needs objects")?;
-        Readers::for_kubernetes_api(plan, *last)?
-    } else {
-        ensure!(
-            plan.watch_pattern != WatchPattern::OwnKey || plan.keys == plan.watchers as u64,
-            "each key needs exactly one watcher, but there are {} keys and {} watchers",
-            plan.keys,
-            plan.watchers
-        );
-        Readers::new(plan)?
-    };
+/// includes that wait, so a server gains nothing by falling behind.
+pub(crate) fn run(plan: &Plan) -> Result<Outcome> {
+    ensure!(
+        plan.watch_pattern != WatchPattern::OwnKey || plan.keys == plan.watchers as u64,
+        "each key needs exactly one watcher, but there are {} keys and {} watchers",
+        plan.keys,
+        plan.watchers
+    );
+    let readers = Readers::new(plan)?;
     let clock = Clock::new();
     let shared = Arc::new(Shared {
         readers,
@@ -59,25 +48,11 @@ pub(crate) fn run(plan: &Plan, revisions: &[i64]) -> Result<Outcome> {
         clock,
         deliveries: plan.rate.map(|_| Histogram::new()),
     });
-    let updates = Plan {
-        workload: Workload::Update,
-        ..plan.clone()
-    };
-    let updaters = if plan.is_api {
-        Some(Workers::new(&updates, plan.in_flight, revisions)?)
-    } else {
-        None
-    };
     let streams = plan.streams;
     let start_worker = |id: WorkerId, channel: Channel, control: RunControl| {
         let shared = shared.clone();
         let writer = id.worker.checked_sub(streams);
-        let updater = writer.zip(updaters.as_ref());
-        let updater = updater.map(|(number, updaters)| updaters.get(number, channel.clone()));
         async move {
-            if let Some(updater) = updater {
-                return shared.writers.update(updater, control).await;
-            }
             if writer.is_some() {
                 return shared.writers.run(id.worker, channel, control).await;
             }

@@ -3,17 +3,14 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
 use crate::load::drive::RunControl;
 use crate::load::watch::verify::{self, OrderCheck};
 use crate::load::watch::writers::Writers;
 use crate::load::{Plan, partition};
-use crate::wire::{
-    self, Channel, ConfigMapRequests, Event, EventCounter, Method, ResponseSummary, Stream, key_at,
-    range_of,
-};
+use crate::wire::{self, Channel, Event, Method, ResponseSummary, Stream, key_at, range_of};
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -22,8 +19,6 @@ pub(super) struct Readers {
     method: Method,
     prefix: String,
     keys: u64,
-    /// The watch request, if the Kubernetes API is used. Each watcher then has its own stream.
-    objects: Option<http::Request<()>>,
     /// The range of key numbers for each watcher.
     key_ranges: Vec<Range<u64>>,
     open: AtomicU64,
@@ -44,22 +39,13 @@ impl Readers {
             method: Method::new(plan.endpoints[0], WATCH)?,
             prefix: plan.prefix.clone(),
             keys: plan.keys,
-            objects: None,
+
             key_ranges: (0..watchers)
                 .map(|watcher| plan.watch_pattern.keys(plan, watcher))
                 .collect(),
             open: AtomicU64::new(0),
             responses: AtomicU64::new(0),
             events: (0..streams).map(|_| AtomicU64::new(0)).collect(),
-        })
-    }
-
-    /// Creates readers that watch all ConfigMaps, starting after revision `after`.
-    pub(super) fn for_kubernetes_api(plan: &Plan, after: i64) -> Result<Readers> {
-        let objects = ConfigMapRequests::new(plan.endpoints[0], plan.value_size)?;
-        Ok(Readers {
-            objects: Some(objects.watch(after)?),
-            ..Readers::new(plan)?
         })
     }
 
@@ -98,9 +84,6 @@ impl Readers {
         mut inspect: Option<impl FnMut(&Event<'_>) -> Result<()> + Send>,
     ) -> Result<()> {
         let read = async {
-            if let Some(watch) = &self.objects {
-                return self.read_lines(number, channel, watch.clone()).await;
-            }
             let mut stream = self.open(number, channel).await?;
             let mut order = OrderCheck::default();
             loop {
@@ -119,23 +102,6 @@ impl Readers {
             result = read => result,
             () = control.finished() => Ok(()),
         }
-    }
-
-    /// Reads one Kubernetes API watch, which delivers one event per line.
-    async fn read_lines(
-        &self,
-        number: usize,
-        mut channel: Channel,
-        watch: http::Request<()>,
-    ) -> Result<()> {
-        let mut response = channel.send_http(watch, Bytes::new()).await?;
-        self.open.fetch_add(1, Ordering::Relaxed);
-        let mut lines = EventCounter::default();
-        while let Some(chunk) = response.next().await? {
-            self.responses.fetch_add(1, Ordering::Relaxed);
-            self.events[number].fetch_add(lines.feed(&chunk)?, Ordering::Relaxed);
-        }
-        bail!("the server closed a watch")
     }
 
     /// Updates the counters for a watch response.

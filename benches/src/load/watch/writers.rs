@@ -11,7 +11,7 @@ use rand::{Rng as _, SeedableRng as _};
 use crate::latency::Histogram;
 use crate::load::drive::{RunControl, Schedule};
 use crate::load::pacer::Pacer;
-use crate::load::unary::{PUT, RANGE, TXN, Worker, check_revision, nanoseconds};
+use crate::load::unary::{PUT, RANGE, TXN, check_revision, nanoseconds};
 use crate::load::{MixEntry, PAGE_SIZE, Plan};
 use crate::wire::{Channel, Method, Request};
 
@@ -158,20 +158,6 @@ impl Writers {
                 self.reads.record(latency);
             }
         }
-        Ok(())
-    }
-
-    /// Runs one Kubernetes API writer, which updates its own objects until the schedule ends.
-    pub(super) async fn update(&self, mut worker: Worker, control: RunControl) -> Result<()> {
-        let schedule = control.schedule().await?;
-        while self.pacer.next_slot(&control, schedule).await.is_some() {
-            let begin = self.clock.now();
-            worker.run_operation().await?;
-            // All watchers watch all objects, so the key does not matter.
-            self.puts[0].fetch_add(1, Ordering::Relaxed);
-            self.latencies.record(self.clock.now() - begin);
-        }
-        self.running.fetch_sub(1, Ordering::Release);
         Ok(())
     }
 

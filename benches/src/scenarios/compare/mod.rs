@@ -32,9 +32,6 @@ pub(crate) struct Args {
     /// Members per cluster, 1 or 3
     #[arg(long, value_name = "N", default_value = "1", value_parser = member_count)]
     members: usize,
-    /// Compare Holdfast's Kubernetes API with its own etcd port instead, using ConfigMaps of 1 KiB
-    #[arg(long, conflicts_with_all = ["members", "tls", "auth", "servers"])]
-    api: bool,
     /// Clients connect with mutual TLS
     #[arg(long)]
     tls: bool,
@@ -47,7 +44,7 @@ pub(crate) struct Args {
     /// How often each workload runs on each server (default: 3; with --quick: 1)
     #[arg(long, value_name = "N", value_parser = args::at_least::<usize>(1))]
     rounds: Option<usize>,
-    /// Duration of each run (default: 60 for put, 30 for update, otherwise 15; with --api: 10)
+    /// Duration of each run (default: 60 for put, 30 for update, otherwise 15)
     #[arg(long, value_parser = args::seconds)]
     seconds: Option<Duration>,
     /// Short, small runs to check the setup; the results are not meaningful
@@ -60,17 +57,15 @@ pub(crate) struct Args {
 }
 
 fn workload_help() -> String {
-    let [node, cluster, api] = [Mode::Node, Mode::Cluster, Mode::Api].map(|mode| {
+    let [node, cluster] = [Mode::Node, Mode::Cluster].map(|mode| {
         let names = mode.workloads().into_iter().map(|(name, _)| name);
         names.collect::<Vec<_>>().join(", ")
     });
-    format!("Workloads:\n  --members 1: {node}\n  --members 3: {cluster}\n  --api: {api}")
+    format!("Workloads:\n  --members 1: {node}\n  --members 3: {cluster}")
 }
 
 /// How long memory usage gets to settle after the last write.
 const SETTLE_DELAY: Duration = Duration::from_secs(3);
-/// Size of an object as sent to the Kubernetes API, and of the corresponding value on the etcd port.
-const OBJECT_SIZE: usize = 1024;
 
 /// The table for workloads that report per-operation metrics.
 const OPERATIONS: &str = "workload";
@@ -83,7 +78,7 @@ type Metrics = Vec<(&'static str, f64)>;
 struct Job<'a> {
     round: usize,
     name: &'static str,
-    workload: Option<Workload>,
+    workload: Workload,
     spec: &'a ServerSpec,
 }
 
@@ -94,7 +89,7 @@ struct Run {
     server: &'static str,
     #[serde(rename = "work")]
     workload: &'static str,
-    load: Option<Outcome>,
+    load: Outcome,
     /// The table that this run belongs to.
     table: &'static str,
     #[serde(rename = "found")]
@@ -107,7 +102,7 @@ struct Run {
 /// What to measure, and for how long.
 struct Settings {
     mode: Mode,
-    workloads: Vec<(&'static str, Option<Workload>)>,
+    workloads: Vec<(&'static str, Workload)>,
     rounds: usize,
     /// Overrides the duration of each run.
     duration: Option<Duration>,
@@ -118,7 +113,6 @@ struct Settings {
 impl Settings {
     fn new(args: &Args) -> Result<Settings> {
         let mode = match args.members {
-            _ if args.api => Mode::Api,
             MEMBERS => Mode::Cluster,
             _ => Mode::Node,
         };
@@ -152,15 +146,12 @@ impl Settings {
             for &(name, workload) in &self.workloads {
                 let begin = jobs.len();
                 for spec in servers {
-                    // Without a workload, this is the same node as for the API.
-                    if spec.kind != ServerKind::EtcdPort || workload.is_some() {
-                        jobs.push(Job {
-                            round,
-                            name,
-                            workload,
-                            spec,
-                        });
-                    }
+                    jobs.push(Job {
+                        round,
+                        name,
+                        workload,
+                        spec,
+                    });
                 }
                 if round % 2 == 0 {
                     jobs[begin..].reverse();
@@ -173,7 +164,6 @@ impl Settings {
     /// Runs a workload on a server, or on the members of a cluster.
     fn load(
         &self,
-        kind: ServerKind,
         workload: Workload,
         endpoints: Vec<Endpoint>,
         pids: Vec<u32>,
@@ -181,13 +171,6 @@ impl Settings {
         let mut plan = Plan::new(workload, endpoints);
         plan.pids = pids;
         plan.duration = self.duration(workload);
-        plan.is_api = kind == ServerKind::Api;
-        if self.mode == Mode::Api {
-            plan.value_size = OBJECT_SIZE;
-            if workload == Workload::WatchStreams {
-                plan.connections = 100;
-            }
-        }
         if self.is_quick {
             plan.shorten();
         }
@@ -199,7 +182,6 @@ impl Settings {
 
     fn duration(&self, workload: Workload) -> Duration {
         let seconds = match workload {
-            _ if self.mode == Mode::Api => 10,
             // Long enough to include compactions and snapshots.
             Workload::Put => 60,
             Workload::Update => 30,
@@ -209,15 +191,14 @@ impl Settings {
     }
 
     /// Estimates the duration of a run in seconds.
-    fn estimate(&self, workload: Option<Workload>) -> u64 {
+    fn estimate(&self, workload: Workload) -> u64 {
         // Startup, preload and warm-up add to the duration. A bulk run is a fill and two restarts.
         match workload {
             _ if self.is_quick => 3,
-            None => 4,
-            Some(Workload::Fill) => 45,
-            Some(Workload::WatchIdle) => 30,
-            Some(Workload::WatchLag) => 2 * self.duration(Workload::WatchLag).as_secs() + 10,
-            Some(workload) => self.duration(workload).as_secs() + 4,
+            Workload::Fill => 45,
+            Workload::WatchIdle => 30,
+            Workload::WatchLag => 2 * self.duration(Workload::WatchLag).as_secs() + 10,
+            workload => self.duration(workload).as_secs() + 4,
         }
     }
 }
@@ -228,7 +209,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         servers,
         dir,
         environment,
-    } = LocalServers::new(&args.local, settings.mode.servers(), args.tls)?;
+    } = LocalServers::new(&args.local, &ServerKind::BOTH, args.tls)?;
     let jobs = settings.jobs(&servers);
     note!(
         "holdfast-bench: {} runs, about {} s; data in {}",
@@ -260,27 +241,26 @@ fn run(settings: &Settings, job: &Job<'_>, dir: &Path) -> Result<Run> {
     let kind = job.spec.kind;
     let mut is_leader_same = None;
     let (load, (table, metrics)) = match job.workload {
-        None => (None, ("empty node", idle(job.spec, dir)?)),
-        Some(workload) if settings.mode == Mode::Cluster => {
+        workload if settings.mode == Mode::Cluster => {
             job.spec.run(dir, &[], |cluster: &mut Cluster| {
                 let leader = cluster.wait_until_healthy()?;
                 let endpoints = client_endpoints(job.name, cluster.endpoints(leader));
-                let load = settings.load(kind, workload, endpoints, cluster.pids())?;
+                let load = settings.load(workload, endpoints, cluster.pids())?;
                 // With authentication enabled, the status request would need a token.
                 is_leader_same = (!settings.has_auth).then(|| cluster.leader() == Some(leader));
                 let watchers = watchers(&load);
-                Ok((Some(load), watchers))
+                Ok((load, watchers))
             })?
         }
-        Some(workload) => job.spec.run(dir, &[], |server: &mut Server| {
+        workload => job.spec.run(dir, &[], |server: &mut Server| {
             let (endpoints, pids) = (vec![server.endpoint()], vec![server.pid()]);
-            let load = settings.load(kind, workload, endpoints, pids)?;
+            let load = settings.load(workload, endpoints, pids)?;
             let measurements = if job.name == BULK {
                 ("bulk data", bulk(server, settings)?)
             } else {
                 watchers(&load)
             };
-            Ok((Some(load), measurements))
+            Ok((load, measurements))
         })?,
     };
     let server = kind.name();
@@ -288,9 +268,8 @@ fn run(settings: &Settings, job: &Job<'_>, dir: &Path) -> Result<Run> {
     let mut measurements: Vec<_> = metrics
         .map(|(name, value)| Measurement::single(name, server, value))
         .collect();
-    if let (OPERATIONS, Some(load)) = (table, &load) {
-        let has_latency =
-            settings.mode == Mode::Api || job.workload.is_some_and(Workload::has_latency);
+    if table == OPERATIONS {
+        let has_latency = job.workload.has_latency();
         let latencies = [load.latency.p50_us, load.latency.p99_us];
         let [p50, p99] = latencies.map(|latency| has_latency.then_some(latency));
         measurements.push(Measurement {
@@ -319,19 +298,6 @@ fn client_endpoints<T: Clone>(workload: &str, endpoints: Vec<T>) -> Vec<T> {
     } else {
         endpoints
     }
-}
-
-/// Measures the startup time of an empty node, and its memory usage a few seconds later.
-fn idle(spec: &ServerSpec, dir: &Path) -> Result<Metrics> {
-    let begin = Instant::now();
-    spec.run(dir, &[], |server: &mut Server| {
-        let ready = begin.elapsed();
-        thread::sleep(SETTLE_DELAY);
-        Ok(vec![
-            ("idle memory, MB", server.megabytes()?),
-            ("start to ready, ms", ready.as_secs_f64() * 1e3),
-        ])
-    })
 }
 
 /// Measures memory usage and restart times of a server with many keys.
@@ -430,12 +396,7 @@ fn report(settings: &Settings, environment: Environment, runs: &[Run]) -> Report
         ));
     }
 
-    let servers: Vec<_> = settings
-        .mode
-        .servers()
-        .iter()
-        .map(|kind| kind.name())
-        .collect();
+    let servers = ServerKind::NAMES;
     let mut tables: Vec<&'static str> = Vec::new();
     for run in runs {
         if !tables.contains(&run.table) {
@@ -454,7 +415,6 @@ fn report(settings: &Settings, environment: Environment, runs: &[Run]) -> Report
                 columns: COLUMNS,
                 ratios: if mode == Mode::Cluster { 4 } else { 1 },
             },
-            (_, Mode::Api) => Layout::single_metric(table, &servers[..1]),
             _ => Layout::single_metric(table, &servers),
         };
         report.add_table(layout.table(&measurements));
