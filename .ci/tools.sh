@@ -98,7 +98,7 @@ fetch_rocksdb() {
     patchelf --set-soname "$directory/librocksdb.so" "$library" && mv "$library" "$directory/librocksdb.so"
 }
 
-install_test() { packages strace mkfs.ext4:e2fsprogs ip:iproute2 nft:nftables prlimit:util-linux pgrep:procps openssl script:bsdutils; }
+install_test() { packages strace mkfs.ext4:e2fsprogs ip:iproute2 nft:nftables prlimit:util-linux pgrep:procps openssl script:bsdutils python3; }
 
 install_browser() { packages chromium; }
 

@@ -5,6 +5,7 @@
 mod api;
 mod cluster;
 mod command_line;
+mod e2e;
 mod etcd;
 mod faults;
 

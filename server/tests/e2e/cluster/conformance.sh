@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
-# Runs the conformance suite of Kubernetes on a new cluster, and prints a table by SIG. A later run continues with the
-# tests that have not passed yet. To start over, delete the directory of the results.
+# Runs the conformance suite of Kubernetes on a new cluster, and prints a table by SIG. Fails unless each selected test
+# has its expected result. RESUME=1 continues the last run of the same binary with the tests that have not passed.
 #
-# usage: make conformance [SERVER=holdfast|kube-apiserver|reference] [FAULTS=1] [FOCUS=REGEX] [PROCS=12] [TIMEOUT=3h]
+# usage: make conformance [SERVER=holdfast|kube-apiserver|reference] [FAULTS=1] [FOCUS=REGEX] [RESUME=1] [PROCS=12] [TIMEOUT=3h]
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 cluster=$here/cluster.sh
 results=$(realpath -m "$here/../../../../target/conformance/${SERVER:-holdfast}${FAULTS:+-faults}")
 run=$(date +%Y%m%d-%H%M%S)
-mkdir -p "$results"
+python3 "$here/results.py" "$results" "--$([ "${RESUME:-}" = 1 ] && echo resume || echo start)" "${BINARY:-$here/../../../../target/quick/holdfast}"
 
 ginkgo() {
   "$cluster" enter ginkgo --no-color --silence-skips --output-dir="$results" "$@" "$(realpath "$tools/e2e.test")" -- \
@@ -36,14 +36,16 @@ report_usage() {
 "$cluster" up
 trap 'jobs -pr | xargs -r kill || true; "$cluster" down' EXIT
 ginkgo --dry-run --focus='\[Conformance\]' --json-report=0-tests.json >/dev/null
-focus=$(python3 "$here/results.py" "$results" --remaining "${FOCUS:-}")
+focus=$(python3 "$here/results.py" "$results" --remaining --focus="${FOCUS:-}")
 if [ -n "$focus" ]; then
   step "Running the tests. To follow them: tail -f $results/$run.log"
   [ -z "${FAULTS:-}" ] || inject_faults &
   ginkgo --procs="${PROCS:-12}" --timeout="${TIMEOUT:-3h}" --focus="$focus" --json-report="$run.json" >"$results/$run.log" 2>&1 || true
   [ -e "$results/$run.json" ] || fail "The suite wrote no report; see $results/$run.log"
   wait
+  touch "$results/hashes-unverified"
   await 60 "$cluster" hashes || fail "The members do not have the same hash."
+  rm "$results/hashes-unverified"
   [ -n "${FAULTS:-}" ] || report_usage | tee "$results/$run.usage"
 fi
-python3 "$here/results.py" "$results" | tee "$results/results.md"
+python3 "$here/results.py" "$results" --focus="${FOCUS:-}" | tee "$results/results.md"
