@@ -11,5 +11,10 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      # Some tests need root.
-      - run: sudo -E env "PATH=$PATH" make test
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/holdfast
+          key: tools-${{ hashFiles('.ci/tools.sh', '**/go.sum', 'Cargo.lock') }}
+          restore-keys: tools-
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/run
