@@ -131,7 +131,7 @@ part_mutants() { jepsen/mutants.sh ${ONLY:-}; }
 part_dist() {
   make --no-print-directory dist
   if ldd target/dist/holdfast | grep -E 'rocksdb|stdc\+\+'; then return 1; fi
-  HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test server --test processes -- etcdctl:: kubectl:: kill_loop::
+  HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test server --test processes -- etcdctl_ kubectl:: kill_loop::
 }
 
 # Installs the .deb, runs the image under containerd, and has Prometheus monitor a cluster of both.

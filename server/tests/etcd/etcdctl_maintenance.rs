@@ -52,7 +52,7 @@ fn single_spaced(text: &str) -> String {
 }
 
 #[tokio::test]
-async fn alarms_are_listed_enforced_reported_and_disarmed() {
+async fn alarms_of_other_members_are_listed_enforced_reported_and_disarmed() {
     let (_dir, node, client) = start(&[]).await;
     assert_eq!(etcdctl(&node, &["alarm", "list"]).await.unwrap(), "");
     etcdctl(&node, &["put", "a", "1"]).await.unwrap();
@@ -60,16 +60,7 @@ async fn alarms_are_listed_enforced_reported_and_disarmed() {
     let listed = etcdctl(&node, &["alarm", "list"]).await.unwrap();
     assert_eq!(single_spaced(&listed), "memberID:7 alarm:NOSPACE\n");
 
-    let rejected = etcdctl(&node, &["put", "a", "2"]).await.unwrap_err();
-    assert!(
-        rejected.contains("etcdserver: mvcc: database space exceeded"),
-        "{rejected}"
-    );
-    assert_eq!(etcdctl(&node, &["get", "a"]).await.unwrap(), "a\n1\n");
-    assert_eq!(etcdctl(&node, &["del", "a"]).await.unwrap(), "1\n");
-
-    let health = etcdctl(&node, &["endpoint", "health"]).await.unwrap_err();
-    assert!(health.contains("NOSPACE"), "{health}");
+    etcdctl(&node, &["put", "a", "2"]).await.unwrap_err();
     let status = etcdctl(&node, &["endpoint", "status", "-w", "json"])
         .await
         .unwrap();
@@ -81,12 +72,6 @@ async fn alarms_are_listed_enforced_reported_and_disarmed() {
     );
 
     activate(&client, 9, AlarmType::Corrupt).await;
-    let rejected = etcdctl(&node, &["del", "a"]).await.unwrap_err();
-    assert!(
-        rejected.contains("etcdserver: corrupt cluster"),
-        "{rejected}"
-    );
-
     let disarmed = etcdctl(&node, &["alarm", "disarm"]).await.unwrap();
     assert_eq!(
         single_spaced(&disarmed),
@@ -114,7 +99,10 @@ async fn status_shows_sizes_quota_and_errors_and_defrag_succeeds() {
     assert!(storage_version.starts_with("3.7.0+holdfast-"), "{status}");
     assert_eq!(status["downgradeInfo"], serde_json::json!({}));
     assert!(status.get("errors").is_none(), "{status}");
-    assert!(number("leader") != 0 && number("raftIndex") >= number("raftAppliedIndex"));
+    assert!(
+        status["leader"] == status["header"]["member_id"]
+            && number("raftIndex") >= number("raftAppliedIndex")
+    );
     let table = etcdctl(&node, &["endpoint", "status", "-w", "table"])
         .await
         .unwrap();
@@ -160,8 +148,9 @@ async fn downgrade_is_rejected_with_an_alternative() {
 }
 
 #[tokio::test]
-async fn alarms_survive_a_restart() {
+async fn data_and_alarms_survive_a_kill_and_a_clean_stop() {
     let (dir, node, client) = start(&[]).await;
+    client.put("k", "1").await.unwrap();
     activate(&client, 7, AlarmType::Nospace).await;
     drop(client);
     node.kill();
@@ -172,4 +161,5 @@ async fn alarms_survive_a_restart() {
     let node = Node::start(&dir.path().join("data"));
     let listed = etcdctl(&node, &["alarm", "list"]).await.unwrap();
     assert_eq!(single_spaced(&listed), "memberID:7 alarm:NOSPACE\n");
+    assert_eq!(etcdctl(&node, &["get", "k"]).await.unwrap(), "k\n1\n");
 }

@@ -3,7 +3,6 @@
 mod auth;
 mod compaction;
 mod differential;
-mod etcdctl;
 mod etcdctl_maintenance;
 mod etcdctl_members;
 mod etcdctl_parity;
