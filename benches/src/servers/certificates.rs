@@ -3,20 +3,18 @@
 //! Clients offer only the TLS version and cipher suite that Go clients negotiate, because etcd and Holdfast would
 //! otherwise choose different ones. Session resumption is disabled, so every connection costs a full handshake.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair, KeyUsagePurpose,
-};
+use holdfast_testkit::certificates::CertificateAuthority;
+use rcgen::DnType;
 use serde_json::json;
 use tokio_rustls::rustls::client::Resumption;
 use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
@@ -24,7 +22,6 @@ use crate::wire::Endpoint;
 
 // The file names under which Holdfast expects its CA.
 const CA_CERTIFICATE: &str = "ca.crt";
-const CA_KEY: &str = "ca.key";
 const CERTIFICATE: &str = "all.crt";
 const KEY: &str = "all.key";
 
@@ -45,30 +42,12 @@ pub(crate) struct Certificates {
 impl Certificates {
     /// Generates the certificates, and writes the files that servers need to `dir`.
     pub(crate) fn generate(dir: &Path) -> Result<Certificates> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "ca");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
-        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()])?;
-        let subject = &mut params.distinguished_name;
-        subject.push(DnType::CommonName, "all");
-        subject.push(DnType::OrganizationName, MASTERS);
-        params.extended_key_usages = vec![
-            ExtendedKeyUsagePurpose::ServerAuth,
-            ExtendedKeyUsagePurpose::ClientAuth,
-        ];
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &*ca)?;
-        fs::write(dir.join(CA_CERTIFICATE), ca.pem())?;
-        fs::write(dir.join(CA_KEY), ca.key().serialize_pem())?;
-        fs::write(dir.join(CERTIFICATE), certificate.pem())?;
-        fs::write(dir.join(KEY), key.serialize_pem())?;
-
+        let ca = CertificateAuthority::new(dir, "ca");
+        ca.write_key("ca");
         let mut provider = ring::default_provider();
         provider.cipher_suites = vec![ring::cipher_suite::TLS13_AES_128_GCM_SHA256];
         let mut roots = RootCertStore::empty();
-        roots.add(ca.der().clone())?;
+        roots.add(CertificateDer::from_pem_file(dir.join(CA_CERTIFICATE))?)?;
         let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(roots);
@@ -77,22 +56,27 @@ impl Certificates {
             client.resumption = Resumption::disabled();
             &*Box::leak(Box::new(Arc::new(client)))
         };
-        params
-            .distinguished_name
-            .push(DnType::CommonName, Self::USER);
-        params
-            .distinguished_name
-            .push(DnType::OrganizationName, "users");
-        let user_chain = vec![params.signed_by(&key, &*ca)?.der().clone()];
-        let key = PrivateKeyDer::from(key);
-        let user = builder
-            .clone()
-            .with_client_auth_cert(user_chain, key.clone_key())?;
-        let unprivileged = [finish(user), finish(builder.clone().with_no_client_auth())];
+        let client = |name: &str, group: &str| {
+            ca.issue_with(name, &["127.0.0.1"], |params| {
+                params
+                    .distinguished_name
+                    .push(DnType::OrganizationName, group)
+            });
+            let certificate = CertificateDer::from_pem_file(dir.join(format!("{name}.crt")))?;
+            let key = PrivateKeyDer::from_pem_file(dir.join(format!("{name}.key")))?;
+            anyhow::Ok(finish(
+                builder
+                    .clone()
+                    .with_client_auth_cert(vec![certificate], key)?,
+            ))
+        };
         Ok(Certificates {
             dir: dir.to_owned(),
-            client: finish(builder.with_client_auth_cert(vec![certificate.der().clone()], key)?),
-            unprivileged,
+            client: client("all", MASTERS)?,
+            unprivileged: [
+                client(Self::USER, "users")?,
+                finish(builder.with_no_client_auth()),
+            ],
         })
     }
 
