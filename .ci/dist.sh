@@ -34,4 +34,4 @@ glibc=$(objdump -T "$binary" | grep -o 'GLIBC_[0-9][0-9.]*' | sort -V | tail -1)
 echo "$binary ($(du -h --apparent-size "$binary" | cut -f1)) runs on Linux ($(uname -m)) with glibc ${glibc#GLIBC_} or newer."
 echo "It needs $(readelf -d "$binary" | sed -n 's/.*NEEDED.*\[\(.*\)\]/\1/p' | xargs)."
 .ci/package.sh "$binary" target/packages
-echo "To deploy them, see docs/operations.md."
+echo "To deploy them, see docs/operations/deploy.md."

@@ -22,7 +22,7 @@ install -D "$stripped" "$deb/usr/bin/holdfast"
 install -D -m644 -t "$deb/lib/systemd/system" server/deploy/holdfast.service
 install -D -m644 -t "$share/holdfast" server/deploy/{alerts.yaml,dashboard.json,etcd-pod.yaml}
 install -D -m644 -t "$share/doc/holdfast" README.md
-install -D -m644 -t "$share/doc/holdfast/docs" docs/*.*
+find docs -type f -exec install -D -m644 {} "$share/doc/holdfast/{}" \;
 install -m644 LICENSE "$share/doc/holdfast/copyright"
 gzip -9n <docs/CHANGELOG.md >"$share/doc/holdfast/changelog.gz"
 mkdir -p "$share"/{man/man1,bash-completion/completions,zsh/vendor-completions,fish/vendor_completions.d}

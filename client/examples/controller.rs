@@ -1,4 +1,4 @@
-//! A controller that syncs text files with the desired state in the store. See the README.
+//! A controller that syncs text files with the desired state in the store. See `docs/guides/write-a-controller.md`.
 #![allow(clippy::print_stdout, reason = "the example prints its progress")]
 
 use std::error::Error;

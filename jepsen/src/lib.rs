@@ -1,7 +1,7 @@
 //! Jepsen-style tests of real processes: Holdfast, or any server that accepts etcd's flags.
 //!
 //! A run starts a cluster, runs a workload while a nemesis injects faults, and checks the recorded history against the
-//! final state of the members. See `docs/jepsen.md` for usage.
+//! final state of the members. See `docs/internals/fault-tests.md` for usage.
 //!
 //! - [`run`], `config`, `final_state`: one run, from its configuration to its verdict;
 //! - `members`, `node`, `network`, `mount`: the processes and their environment;

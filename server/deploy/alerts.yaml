@@ -1,4 +1,4 @@
-# Prometheus alerts for the scrape job `holdfast`. docs/operations.md has a section for each.
+# Prometheus alerts for the scrape job `holdfast`. docs/operations/monitor.md has a section for each.
 groups:
 - name: holdfast
   rules:

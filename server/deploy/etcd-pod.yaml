@@ -1,7 +1,7 @@
 # A static pod that runs Holdfast as the etcd of a kubeadm control plane, with kubeadm's certificates. Replace NAME and
 # ADDRESS, import the image, and save this as /etc/kubernetes/manifests/etcd.yaml. For a new cluster, then run
 # `kubeadm init --skip-phases=etcd --ignore-preflight-errors=FileAvailable--etc-kubernetes-manifests-etcd.yaml`.
-# To move an existing cluster's data, follow docs/migrate.md instead.
+# To move an existing cluster's data, follow docs/operations/migrate-from-etcd.md instead.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,6 +1,6 @@
 //! Simulates the storage load of Kubernetes clusters of increasing size, to find the largest that the store can serve.
 //!
-//! See `docs/benchmarks.md` for the sources of the rates and sizes.
+//! See `docs/reference/benchmarks.md` for the sources of the rates and sizes.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Runs the examples, and checks that the README contains the same code.
+//! Runs the examples, and checks that the guide contains the same code.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -30,7 +30,7 @@ fn run(name: &str, endpoint: &str, arguments: &[&str], dir: &Path) -> Program {
 }
 
 #[tokio::test]
-async fn the_controller_of_the_readme_writes_and_removes_files() {
+async fn the_controller_of_the_guide_writes_and_removes_files() {
     let (cluster, client) = servers::start(Kind::Holdfast, 1).await;
     let dir = tempfile::tempdir().unwrap();
     let mut controller = run("controller", &cluster.clients[0], &[], dir.path());
@@ -49,12 +49,12 @@ async fn the_controller_of_the_readme_writes_and_removes_files() {
 }
 
 #[test]
-fn the_readme_has_the_code_of_the_controller() {
+fn the_guide_has_the_code_of_the_controller() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
     let code = std::fs::read_to_string(dir.join("examples/controller.rs")).unwrap();
-    let readme = std::fs::read_to_string(dir.join("../README.md")).unwrap();
+    let guide = std::fs::read_to_string(dir.join("../docs/guides/write-a-controller.md")).unwrap();
     let (_, code) = code.split_once("\n\n").unwrap();
-    assert!(readme.contains(&format!("```rust\n{code}```\n")));
+    assert!(guide.contains(&format!("```rust\n{code}```\n")));
 }
 
 #[tokio::test]

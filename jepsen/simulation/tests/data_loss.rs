@@ -97,7 +97,7 @@ fn replaced_data_dir_loses_writes_if_no_running_member_can_detect_it() {
     let outcomes = run_cases(&cases, 3, true);
     for (case, outcomes) in outcomes {
         eprintln!("{}: {outcomes:?}", cases[case]);
-        // If this fails, a limitation is gone, and docs/guarantees.md can be strengthened.
+        // If this fails, a limitation is gone, and docs/reference/guarantees.md can be strengthened.
         assert!(
             !outcomes.lost.is_empty(),
             "{} loses nothing any more",

@@ -1,6 +1,6 @@
 //! Regression tests for the etcd bugs that etcd's robustness suite reproduces.
 //!
-//! The table in `docs/jepsen.md` describes each bug. Each test is the smallest run that would expose it here: the state
+//! The table in `docs/internals/fault-tests.md` describes each bug. Each test is the smallest run that would expose it here: the state
 //! machine alone, or a simulated node or cluster with seeds that cover it. The watch bugs are in
 //! `server/tests/watch/known_bugs.rs`.
 

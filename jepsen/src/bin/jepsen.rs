@@ -1,4 +1,4 @@
-//! `jepsen`: runs real clusters under faults and checks the recorded histories. See `docs/jepsen.md`.
+//! `jepsen`: runs real clusters under faults and checks the recorded histories. See `docs/internals/fault-tests.md`.
 
 use std::process::ExitCode;
 

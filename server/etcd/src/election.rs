@@ -1,7 +1,7 @@
 //! The Election service. The client with the oldest key under the election's name is the leader, and that key holds the
 //! proclaimed value.
 //!
-//! To act as the leader, a client compares the key's create revision in the same transaction (docs/guarantees.md).
+//! To act as the leader, a client compares the key's create revision in the same transaction (docs/reference/guarantees.md).
 
 use std::task::{Poll, ready};
 

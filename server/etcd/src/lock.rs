@@ -2,7 +2,7 @@
 //!
 //! A key expires with its lease, so a lock never outlives its holder. However, only the store knows whether a client
 //! still holds the lock. A client that writes under a lock therefore compares the key's create revision in the same
-//! transaction, which also fences off previous holders (docs/guarantees.md).
+//! transaction, which also fences off previous holders (docs/reference/guarantees.md).
 
 use bytes::Bytes;
 use holdfast_net::panics;

@@ -156,7 +156,7 @@ pub(super) fn normalize(
     normalized
 }
 
-/// Returns the table of `docs/flags.md`, which `holdfast help --markdown` prints.
+/// Returns the table of `docs/reference/flags.md`, which `holdfast help --markdown` prints.
 pub(super) fn markdown() -> String {
     let mut table =
         "| flag | variable | default | support | description |\n|---|---|---|---|---|\n".to_owned();
@@ -188,8 +188,8 @@ mod tests {
     #[test]
     fn docs_contain_the_generated_table() {
         assert!(
-            include_str!("../../../docs/flags.md").contains(markdown().trim_end()),
-            "copy the output of `holdfast help --markdown` into docs/flags.md"
+            include_str!("../../../docs/reference/flags.md").contains(markdown().trim_end()),
+            "copy the output of `holdfast help --markdown` into docs/reference/flags.md"
         );
     }
 

@@ -267,7 +267,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "tls-min-version" Choice(&["", "TLS1.2", "TLS1.3"]), "TLS1.2" Supported "Minimum TLS version.";
     "tls-max-version" Choice(&["", "TLS1.2", "TLS1.3"]), "" Supported "Maximum TLS version.";
     "cors" List, "" Supported "Allowed CORS origins; * allows all. Defaults to none, whereas etcd defaults to all.";
-    "auth-token" Str, "simple" Supported "Token type: simple, jwt with its options (docs/users.md), or empty for none.";
+    "auth-token" Str, "simple" Supported "Token type: simple, jwt with its options (docs/reference/etcd-auth.md), or empty for none.";
     "auth-token-ttl" Int(0, MAX), "300" Supported "TTL of a simple token after its last use, in seconds.";
     "bcrypt-cost" Int(0, 31), "10" Supported "bcrypt cost of password hashes, from 4 to 31. Each step doubles the time.";
 

@@ -190,7 +190,7 @@ pub(super) fn load_for_api(
 pub(super) fn log_registry_guard(config: &Config) {
     if config.guards_registry {
         tracing::info!(
-            "on etcd's client port, reading /registry/ needs a user or a client certificate; see docs/security.md"
+            "on etcd's client port, reading /registry/ needs a user or a client certificate; see docs/operations/secure.md"
         );
     } else {
         tracing::warn!(

@@ -51,7 +51,7 @@ pub(super) fn instructions(config: &Config, member: &Path) -> String {
     } else {
         format!(
             "To copy the data, stop etcd with SIGTERM, {}. This creates a single-member cluster: if etcd has more members, follow \
-             docs/migrate.md instead",
+             docs/operations/migrate-from-etcd.md instead",
             restore(&db_file)
         )
     };

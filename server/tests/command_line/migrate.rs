@@ -1,4 +1,4 @@
-//! Runs the commands in `docs/migrate.md` verbatim: from etcd to Holdfast and back, on three simulated machines.
+//! Runs the commands in `docs/operations/migrate-from-etcd.md` verbatim: from etcd to Holdfast and back, on three simulated machines.
 //!
 //! Each machine is a directory with its own root shell and ports. The kubeadm-specific parts are faked: kubelet by a
 //! thread that runs the static pod manifests, and kube-apiserver by a script that writes continuously.
@@ -20,7 +20,7 @@ use holdfast_testkit::{Node, free_port, tool, tools};
 use super::drop_in::{KUBEADM, arguments};
 use super::flags::holdfast;
 
-const GUIDE: &str = include_str!("../../../docs/migrate.md");
+const GUIDE: &str = include_str!("../../../docs/operations/migrate-from-etcd.md");
 
 /// Names and addresses of the machines. The guide uses the same addresses.
 const MACHINES: [(&str, &str); 3] = [

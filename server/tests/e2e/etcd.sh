@@ -8,7 +8,7 @@ binary=$(realpath "$1")
 cd "$(dirname "$0")/../../../jepsen/robustness"
 
 # TestAuthority reads the debug log of Go's HTTP/2 server.
-# TestVerifyHashKVAfterCompactAndDefrag expects etcd's hash after a compaction: see docs/compatibility.md.
+# TestVerifyHashKVAfterCompactAndDefrag expects etcd's hash after a compaction: see docs/reference/etcd-compatibility.md.
 skip='^(TestAuthority|TestVerifyHashKVAfterCompactAndDefrag)$'
 
 work=$(mktemp -d)

@@ -205,7 +205,7 @@ fn the_gateway_has_the_same_limits_and_deadlines_as_grpc() {
     );
 }
 
-/// The cases in which the JSON parser differs from etcd's, as listed in docs/compatibility.md.
+/// The cases in which the JSON parser differs from etcd's, as listed in docs/reference/etcd-compatibility.md.
 #[test]
 fn documented_json_differences_from_etcd() {
     let (_dir, node) = start(&[]);

@@ -1,4 +1,4 @@
-//! Checks the dependency rules of `docs/architecture.md`, between crates and between the top-level modules of a crate.
+//! Checks the dependency rules of `docs/internals/architecture.md`, between crates and between the top-level modules of a crate.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -6,7 +6,10 @@ use std::path::Path;
 use crate::root;
 
 /// Documents whose tables name the tests that back each claim.
-const DOCUMENTS: [&str; 2] = ["guarantees.md", "audit.md"];
+const DOCUMENTS: [&str; 2] = [
+    "reference/guarantees.md",
+    "internals/vulnerability-classes.md",
+];
 
 /// Crates with a security advisory that affected the server, and the first patched version. `make audit` is more
 /// complete, but needs network access.
@@ -70,7 +73,8 @@ fn every_test_that_a_document_names_exists() {
 
 #[test]
 fn every_audit_finding_has_a_test() {
-    let content = fs::read_to_string(root().join("docs/audit.md")).unwrap();
+    let content =
+        fs::read_to_string(root().join("docs/internals/vulnerability-classes.md")).unwrap();
     let rows = content.lines().filter(|line| line.starts_with('|'));
     // Skip the table header and the separator.
     let rows: Vec<_> = rows.skip(2).collect();
@@ -105,7 +109,7 @@ fn dependencies_come_from_the_registry_and_have_no_known_advisory() {
 
 #[test]
 fn the_runbook_has_a_section_for_every_alert() {
-    let runbook = include_str!("../../../docs/operations.md");
+    let runbook = include_str!("../../../docs/operations/monitor.md");
     let rules = include_str!("../../../server/deploy/alerts.yaml");
     for alert in rules
         .lines()

@@ -1,4 +1,4 @@
-//! Regression tests for the watch bugs that etcd's robustness suite can reproduce. See the table in `docs/jepsen.md`.
+//! Regression tests for the watch bugs that etcd's robustness suite can reproduce. See the table in `docs/internals/fault-tests.md`.
 
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use holdfast_store::internal::watch::Options;

@@ -2,7 +2,7 @@
 //!
 //! The table specifies the desired voters. A new set of voters takes effect as soon as it is appended, and only a
 //! majority of it can undo that. So the voters change only if that majority has just passed a [`Probe`]. Until then a
-//! new voter stays a learner, and a removed one keeps voting. See "Membership changes" in `docs/design-notes.md`.
+//! new voter stays a learner, and a removed one keeps voting. See "Membership changes" in `docs/internals/consensus.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -5,7 +5,7 @@
 //!
 //! The leader asks the other voters for their terms. A follower sends its term with its request, which counts as its
 //! confirmation. With three voters, the two are already a quorum, so a read takes one round trip on every member.
-//! `docs/design-notes.md` has the full argument.
+//! `docs/internals/consensus.md` has the full argument.
 //!
 //! openraft's own implementation is not used: it has one heartbeat in flight at a time, and a follower responds to a
 //! heartbeat only after its pending writes are synced.

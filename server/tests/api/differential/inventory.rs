@@ -1,4 +1,4 @@
-//! Generates `docs/kubernetes-support.md`: what Holdfast does with each admission plugin, flag and resource of
+//! Generates `docs/reference/kubernetes-support.md`: what Holdfast does with each admission plugin, flag and resource of
 //! kube-apiserver.
 
 use std::collections::BTreeSet;
@@ -16,9 +16,9 @@ use crate::api::http_client::{Connection, get};
 
 const DOCUMENT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../../docs/kubernetes-support.md"
+    "/../../docs/reference/kubernetes-support.md"
 );
-const FLAGS: &str = include_str!("../../../../docs/flags.md");
+const FLAGS: &str = include_str!("../../../../docs/reference/flags.md");
 
 const INTRODUCTION: &str = "# Support for kube-apiserver's features
 

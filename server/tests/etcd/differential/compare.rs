@@ -17,12 +17,12 @@ use crate::etcd::differential::command::{Command, RangeStreamResult, Response};
 
 /// An intentional difference from etcd.
 pub(crate) struct Exception {
-    /// Its name in `docs/compatibility.md`.
+    /// Its name in `docs/reference/etcd-compatibility.md`.
     pub(crate) name: &'static str,
     covers: fn(&Command, &Response, &Response) -> bool,
 }
 
-/// All intentional differences. `docs/compatibility.md` gives the reasons, and a test checks that it lists them all.
+/// All intentional differences. `docs/reference/etcd-compatibility.md` gives the reasons, and a test checks that it lists them all.
 pub(crate) const EXCEPTIONS: &[Exception] = &[
     Exception {
         name: "`RangeStream` with a sort target but no order",
@@ -221,7 +221,10 @@ fn normalize_range(request: &RangeRequest, response: &mut RangeResponse) {
 
 #[test]
 fn every_exception_is_in_the_docs() {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/compatibility.md");
+    let docs = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../docs/reference/etcd-compatibility.md"
+    );
     let docs = std::fs::read_to_string(docs).unwrap();
     for exception in EXCEPTIONS {
         assert!(docs.contains(exception.name), "{}", exception.name);

@@ -168,7 +168,7 @@ fn union(request: RequestUnion) -> WatchRequest {
 }
 
 /// Removes previous values from Holdfast's events where etcd omitted them because of a compaction. See
-/// `docs/compatibility.md`.
+/// `docs/reference/etcd-compatibility.md`.
 fn without_compacted(etcd: &Received, holdfast: &Received, compacted: i64) -> Received {
     let mut received = holdfast.clone();
     for (event, other) in received.events.iter_mut().zip(&etcd.events) {
@@ -263,7 +263,7 @@ impl Run {
         if self.generator.compacted > 1 && self.generator.chance(4) {
             create.start_revision = self.generator.compacted - 1;
         }
-        // Do not reuse the ID of a watcher that a compaction canceled. See `docs/compatibility.md`.
+        // Do not reuse the ID of a watcher that a compaction canceled. See `docs/reference/etcd-compatibility.md`.
         let is_compacted = (1..self.generator.compacted).contains(&create.start_revision);
         if is_compacted || self.compacted.contains(&create.watch_id) {
             create.watch_id = 0;
@@ -368,7 +368,7 @@ impl Run {
     /// A server reports progress for the whole stream or not at all. In etcd, a watcher without events can lag
     /// unnoticed for a while, so the request is retried if only one server is silent.
     async fn progress(&mut self) {
-        // etcd considers a watcher that a compaction canceled to lag forever. See `docs/compatibility.md`.
+        // etcd considers a watcher that a compaction canceled to lag forever. See `docs/reference/etcd-compatibility.md`.
         if !self.compacted.is_empty() {
             return;
         }
