@@ -79,3 +79,7 @@ pub use api::{
     Builder, Compare, Error, ErrorKind, Event, KeyValue, Keys, LeaseId, Member, MemberId, Op,
     OpResponse, Page, Put, Range, Revision, Status, Store, Txn, TxnResponse, Watch,
 };
+
+#[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
+struct Readme;

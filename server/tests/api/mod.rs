@@ -21,7 +21,7 @@ mod garbage_collection;
 mod harness;
 mod http_client;
 mod json_server;
-mod kubectl;
+pub(crate) mod kubectl;
 mod kueue;
 mod large_collections;
 mod limits;

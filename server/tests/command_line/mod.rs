@@ -1,6 +1,7 @@
 //! Tests of the command line: flags, messages and exit codes.
 
 mod dev;
+mod documents;
 mod drop_in;
 mod envtest;
 mod etcd_import;

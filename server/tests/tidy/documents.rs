@@ -1,7 +1,7 @@
 //! Checks the claims that the documentation makes about tests and dependencies.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::root;
 
@@ -117,4 +117,64 @@ fn the_runbook_has_a_section_for_every_alert() {
     {
         assert!(runbook.contains(&format!("\n### {alert}\n")), "{alert}");
     }
+}
+
+fn pages(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let paths = paths.flat_map(|path| {
+        if path.is_dir() {
+            pages(&path)
+        } else {
+            vec![path]
+        }
+    });
+    paths
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+        .collect()
+}
+
+fn has_heading(page: &Path, anchor: &str) -> bool {
+    let text = fs::read_to_string(page).unwrap().to_lowercase();
+    let mut headings = text.lines().filter(|line| line.starts_with('#'));
+    headings.any(|line| {
+        line.replace(|c: char| !c.is_alphanumeric() && !" -_".contains(c), "")
+            .trim()
+            .replace(' ', "-")
+            == anchor
+    })
+}
+
+#[test]
+fn every_link_leads_somewhere_and_the_index_has_every_page() {
+    let (docs, mut broken) = (root().join("docs"), Vec::new());
+    let index = fs::read_to_string(docs.join("README.md")).unwrap();
+    for page in pages(&docs)
+        .into_iter()
+        .chain(["README.md", "jepsen/README.md"].map(|name| root().join(name)))
+    {
+        assert!(
+            page.ends_with("README.md")
+                || index.contains(page.strip_prefix(&docs).unwrap().to_str().unwrap()),
+            "the index lacks {page:?}"
+        );
+        let text = fs::read_to_string(&page).unwrap();
+        let links = text
+            .split("](")
+            .skip(1)
+            .filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let target = if file.is_empty() {
+                page.clone()
+            } else {
+                page.with_file_name(file)
+            };
+            if !target.exists() || !anchor.is_empty() && !has_heading(&target, anchor) {
+                broken.push(format!("{}: {link}", page.display()));
+            }
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
 }

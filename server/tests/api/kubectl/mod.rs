@@ -27,7 +27,7 @@
 //! that varies between runs. A line enclosed in `/` is a regex. The line `...` matches any number of lines.
 
 mod case;
-mod expected;
+pub(crate) mod expected;
 mod run;
 
 use std::sync::Mutex;
