@@ -33,6 +33,9 @@ const ANONYMOUS_WEIGHT: usize = 4;
 /// A connection that has been idle for less than this may have a request in flight, and is not evicted.
 const MIN_IDLE_MS: u64 = 50;
 
+/// How long a new connection is kept without a request, while another client can make room.
+const HANDSHAKE_GRACE_MS: u64 = 2000;
+
 /// The maximum weight of the open requests of a shard. A small request weighs one, even if its client sends nothing.
 const MAX_OPEN_REQUESTS: u32 = 100_000;
 
@@ -248,14 +251,20 @@ impl Registry {
                 client => *weights.entry(client).or_default() += 1,
             }
         }
+        let share = 1 + candidates.len() / SHARE_DIVISOR;
         let largest = weights.into_iter().max_by_key(|&(_, weight)| weight);
         let largest = largest
-            .filter(|&(_, weight)| weight > 1 + candidates.len() / SHARE_DIVISOR)
+            .filter(|&(_, weight)| weight > share)
             .map(|(client, _)| client);
         let idle_since = |state: &ConnectionState| state.idle_since.load(Ordering::Relaxed);
         candidates.retain(|state| match (state.client.id(), largest) {
             // These are the new connections, for which the largest client has to make room.
-            (ClientId::UNKNOWN, Some(largest)) if largest != ClientId::ANONYMOUS => false,
+            (ClientId::UNKNOWN, Some(largest))
+                if largest != ClientId::ANONYMOUS
+                    && now < idle_since(state) + HANDSHAKE_GRACE_MS =>
+            {
+                false
+            }
             (client, _) => {
                 Some(client) == largest
                     || !state.is_busy() && idle_since(state) + MIN_IDLE_MS <= now
@@ -263,6 +272,13 @@ impl Registry {
         });
         // Other threads change these keys meanwhile, so each is read once.
         candidates.sort_by_cached_key(|state| (state.is_busy(), idle_since(state)));
+        let kept = candidates
+            .iter()
+            .rev()
+            .take(share)
+            .take_while(|state| state.is_busy())
+            .count();
+        candidates.truncate(candidates.len() - kept);
         candidates.truncate(count.saturating_sub(leaving.len()));
         for state in &candidates {
             // A watch would use all of the time for a graceful shutdown, while new clients wait.
@@ -503,7 +519,7 @@ mod tests {
         // Each case has a DaemonSet, sockets that send nothing, and kubelets in the remaining slots.
         for (daemons, silent, expected) in [
             (300, 200, [false, true, false]),
-            (100, 10, [true, false, false]),
+            (100, 10, [true, true, false]),
             (5, 0, [false; 3]),
         ] {
             let limiter = ConnectionLimiter::new(2000, 1);
@@ -524,6 +540,7 @@ mod tests {
                 .map(|slot| ActiveRequest::new(&slot.state))
                 .collect();
             limiter.registry.lock().evict(125, u64::MAX);
+            assert!(!daemons.iter().all(is_evicted));
             assert_eq!(
                 [daemons, silent, kubelets].map(|slots| slots.iter().any(is_evicted)),
                 expected
