@@ -8,6 +8,7 @@ pub(crate) mod decode_budget;
 pub(crate) mod pacer;
 
 use std::collections::HashMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -304,6 +305,7 @@ pub(crate) struct FlowControl {
     authenticating: Semaphore,
     /// Shared by the tenants whose names have the same hash.
     authorizing: [Semaphore; 16],
+    hasher: RandomState,
     rejected: Semaphore,
     levels: Mutex<HashMap<String, Arc<Level>>>,
     flows: Mutex<HashMap<String, Arc<Flow>>>,
@@ -344,6 +346,7 @@ impl Default for FlowControl {
             exempt_queue: Semaphore::new(8 * DEFAULT_QUEUE_LENGTH),
             authenticating: Semaphore::new(MAX_UNQUEUED),
             authorizing: std::array::from_fn(|_| Semaphore::new(MAX_UNQUEUED / 4)),
+            hasher: RandomState::new(),
             rejected: Semaphore::new(MAX_UNQUEUED),
             levels: Mutex::default(),
             flows: Mutex::default(),
@@ -363,8 +366,8 @@ impl FlowControl {
         }
         let _seat = try_seat(match user.filter(|user| user.name != ANONYMOUS_USER) {
             Some(user) => {
-                &self.authorizing
-                    [crc32c::crc32c(tenant(user).as_bytes()) as usize % self.authorizing.len()]
+                &self.authorizing[usize::from(self.hasher.hash_one(tenant(user)).to_le_bytes()[0])
+                    % self.authorizing.len()]
             }
             None => &self.authenticating,
         })?;
