@@ -50,6 +50,7 @@ part_benches() { tests --test commands -- --ignored; }
 part_kube-rs() {
   cargo clippy --locked -p operator-example -p holdfast-client --all-targets -- -D warnings
   tests -p operator-example -p holdfast-client --lib --test operator
+  tests -p operator-example -p holdfast-client --doc
   tests --test server -- --ignored example_operator
 }
 

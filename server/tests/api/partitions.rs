@@ -113,7 +113,7 @@ async fn a_leader_and_its_follower_in_a_minority_end_their_watches() {
 }
 
 #[test]
-fn a_follower_with_a_stalled_disk_ends_its_watches() {
+fn a_follower_with_a_stalled_disk_ends_its_watches_as_root() {
     let mut cluster = crate::api::cluster::start();
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;

@@ -39,7 +39,7 @@ async fn leader_with_a_full_disk_transfers_leadership_as_root() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leader_with_a_slow_disk_transfers_leadership() {
+async fn leader_with_a_slow_disk_transfers_leadership_as_root() {
     let mut cluster = Cluster::new(3).started();
     cluster.move_leader(0).await;
     // A new leader persists its followers' votes before it replicates to them. If the disk were already slow, they

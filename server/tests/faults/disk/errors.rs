@@ -82,7 +82,7 @@ async fn the_error_names_a_file_that_cannot_be_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_read_stops_a_running_node() {
+async fn a_failed_read_stops_a_running_node_as_root() {
     let template = Template::new().await;
     let copy = template.copy();
     let tables = files_matching(copy.path(), ".sst");
@@ -118,7 +118,7 @@ async fn a_failed_read_stops_a_running_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_write_stops_the_node_and_no_acknowledged_write_is_lost() {
+async fn a_failed_write_stops_the_node_and_no_acknowledged_write_is_lost_as_root() {
     // Log writes fail. The fault is in the second segment, so that a segment rotation precedes it.
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
@@ -179,7 +179,7 @@ async fn a_failed_write_stops_the_node_and_no_acknowledged_write_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn slow_disk_blocks_only_writes_and_a_timed_out_write_has_an_unknown_outcome() {
+async fn slow_disk_blocks_only_writes_and_a_timed_out_write_has_an_unknown_outcome_as_root() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
     let node = Node::start_with(&data, &FLAGS);
