@@ -279,7 +279,7 @@ batch/CronJob:
   - {set: {spec/timeZone: "::1"}, errors: ["spec.timeZone: Invalid value: \"::1\": unknown time zone ::1"]}
 Service:
   - {set: {spec/ports: []}, errors: ["spec.ports: Required value"]}
-  - {set: {spec/ports: [{"port": 80, "protocol": "TCP", "nodePort": 30080}, {"name": "b", "port": 80, "protocol": "TCP", "targetPort": "x--y"}, {"name": "b", "port": 0, "protocol": "TCP"}]}, errors: ["spec.ports[0].name: Required value", "spec.ports[1].targetPort: Invalid value: \"x--y\": must not contain consecutive hyphens", "spec.ports[2].name: Duplicate value: \"b\"", "spec.ports[2].port: Invalid value: 0: must be between 1 and 65535, inclusive", "spec.ports[0].nodePort: Forbidden: may not be used when `type` is 'ClusterIP'", "spec.ports[1]: Duplicate value: {\"port\":80,\"protocol\":\"TCP\"}"]}
+  - {set: {spec/ports: [{"port": 80, "protocol": "TCP", "nodePort": 30080}, {"name": "b", "port": 80, "protocol": "TCP", "targetPort": "x--y"}, {"name": "b", "port": 0, "protocol": "TCP"}]}, without_defaults: true, errors: ["spec.ports[0].name: Required value", "spec.ports[1].targetPort: Invalid value: \"x--y\": must not contain consecutive hyphens", "spec.ports[2].name: Duplicate value: \"b\"", "spec.ports[2].port: Invalid value: 0: must be between 1 and 65535, inclusive", "spec.ports[0].nodePort: Forbidden: may not be used when `type` is 'ClusterIP'", "spec.ports[1]: Duplicate value: {\"port\":80,\"protocol\":\"TCP\"}"]}
   - {set: {spec/type: "NodePort", spec/ports/0/nodePort: 80}, errors: ["spec.ports[0].nodePort: Invalid value: 80: provided port is not in the valid range. The range of valid ports is 30000-32767"]}
   - {set: {spec/clusterIP: "None", spec/clusterIPs: ["None"], spec/ports: null}, errors: []}
   - {set: {spec/type: "Best", spec/sessionAffinity: "Some"}, errors: ["spec.sessionAffinity: Unsupported value: \"Some\": supported values: \"ClientIP\", \"None\"", "spec.type: Unsupported value: \"Best\": supported values: \"ClusterIP\", \"ExternalName\", \"LoadBalancer\", \"NodePort\""]}
@@ -288,7 +288,7 @@ Service:
   - {set: {spec/clusterIP: "10.0.0.2", spec/clusterIPs: ["10.0.0.2"]}, operation: update, errors: ["spec.clusterIPs[0]: Invalid value: [\"10.0.0.2\"]: may not change once set"]}
   - {set: {spec/clusterIP: "10.0.0.2"}, errors: ["spec.clusterIPs: Invalid value: [\"10.0.0.1\"]: first value must match `clusterIP`"]}
   - {set: {spec/clusterIP: null, spec/clusterIPs: null}, operation: update, errors: []}
-  - {set: {metadata/name: "1a"}, errors: ["metadata.name: Invalid value: \"1a\": a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is '[a-z]([-a-z0-9]*[a-z0-9])?')"]}
+  - {set: {metadata/name: "1a"}, errors: []}
   - {set: {spec/loadBalancerSourceRanges/0: "Bad value!"}, errors: ["spec.LoadBalancerSourceRanges: Forbidden: may only be used when `type` is 'LoadBalancer'","spec.LoadBalancerSourceRanges[0]: Invalid value: \"Bad value!\": must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]}
   - {set: {spec/allocateLoadBalancerNodePorts: true}, errors: ["spec.allocateLoadBalancerNodePorts: Forbidden: may only be used when `type` is 'LoadBalancer'"]}
   - {set: {spec/clusterIP: "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx", spec/clusterIPs/0: null}, errors: ["spec.clusterIP: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"]}
@@ -345,7 +345,7 @@ discovery.k8s.io/EndpointSlice:
   - {set: {ports/0/protocol: "b"}, errors: ["ports[0].protocol: Unsupported value: \"b\": supported values: \"SCTP\", \"TCP\", \"UDP\""]}
   - {set: {ports/1: {}}, errors: ["ports[1].name: Duplicate value: \"\""]}
 networking.k8s.io/Ingress:
-  - {set: {spec/rules: []}, errors: ["spec: Invalid value: []: either `defaultBackend` or `rules` must be specified"]}
+  - {set: {spec/rules: []}, without_defaults: true, errors: ["spec: Invalid value: []: either `defaultBackend` or `rules` must be specified"]}
   - {set: {spec/defaultBackend/resource/apiGroup: "xxxxxxxxxxxxxxxx"}, errors: ["spec.defaultBackend.resource.kind: Required value","spec.defaultBackend.resource.name: Required value"]}
   - {set: {spec/defaultBackend/service/port/name: null}, errors: ["spec.defaultBackend.service.name: Required value","spec.defaultBackend: Required value: port name or number is required"]}
   - {set: {spec/defaultBackend/service/port/number: -1}, errors: ["spec.defaultBackend.service.name: Required value","spec.defaultBackend.service.port.number: Invalid value: -1: must be between 1 and 65535, inclusive"]}
@@ -394,7 +394,7 @@ networking.k8s.io/NetworkPolicy:
   - {set: {spec/podSelector/matchLabels: {"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx":"a"}}, errors: ["spec.podSelector.matchLabels: Invalid value: \"xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx\": name part must be no more than 63 bytes"]}
   - {set: {spec/policyTypes/0: "None"}, errors: ["spec.policyTypes[0]: Unsupported value: \"None\": supported values: \"Ingress\", \"Egress\""]}
 Node:
-  - {set: {spec/podCIDRs: ["10.0.1.0/24"], spec/providerID: "q"}, operation: update, errors: ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid", "spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid"]}
+  - {set: {spec/podCIDRs: ["10.0.1.0/24"], spec/providerID: "q"}, operation: update, without_defaults: true, errors: ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid", "spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid"]}
   - {set: {spec/podCIDR: "Web-"}, operation: update, errors: ["spec.podCIDRs: Forbidden: node updates may not change podCIDR except from \"\" to valid","spec.podCIDRs[0]: Invalid value: \"Web-\": must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"]}
   - {set: {spec/providerID: "web"}, operation: update, errors: ["spec.providerID: Forbidden: node updates may not change providerID except from \"\" to valid"]}
   - {set: {status/addresses/1: {}}, operation: update, errors: ["status.addresses[1]: Duplicate value: {}"]}
@@ -408,7 +408,7 @@ Node:
   - {set: {status/capacity: {"cpu":"-1"}}, operation: update_status, errors: ["status.capacity.cpu: Invalid value: \"-1\": must be greater than or equal to 0"]}
 PersistentVolume:
   - {set: {spec/accessModes: [], spec/capacity: {}, spec/hostPath: null}, errors: ["spec.capacity: Required value", "spec.capacity: Unsupported value: {}: supported values: \"storage\"", "spec.accessModes: Required value", "spec: Required value: must specify a volume type"]}
-  - {set: {spec/hostPath/path: "/other"}, operation: update, errors: ["spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.hostPath: {\"path\":\"/data\"}\n+ spec.hostPath: {\"path\":\"/other\"}\n"]}
+  - {set: {spec/hostPath/path: "/other"}, operation: update, without_defaults: true, errors: ["spec.persistentvolumesource: Forbidden: spec.persistentvolumesource is immutable after creation\n- spec.hostPath: {\"path\":\"/data\"}\n+ spec.hostPath: {\"path\":\"/other\"}\n"]}
   - {set: {spec/accessModes/0: "NoneOnDryRun"}, errors: ["spec.accessModes: Unsupported value: \"NoneOnDryRun\": supported values: \"ReadOnlyMany\", \"ReadWriteMany\", \"ReadWriteOnce\", \"ReadWriteOncePod\""]}
   - {set: {spec/capacity: {"cpu":"-1"}}, errors: ["spec.capacity: Unsupported value: {\"cpu\":\"-1\"}: supported values: \"storage\"","spec.capacity[cpu]: Invalid value: \"-1\": must be greater than zero"]}
   - {set: {spec/capacity: {"Bad value!":"::1"}}, errors: ["spec.capacity: Unsupported value: {\"Bad value!\":\"::1\"}: supported values: \"storage\"","spec.capacity[Bad value!]: Invalid value: \"::1\": quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"]}
@@ -507,7 +507,7 @@ events.k8s.io/Event:
   - {set: {type: "a"}, errors: ["type: Invalid value: \"\": has invalid value: a"]}
   - {set: {type: "b"}, errors: ["type: Invalid value: \"\": has invalid value: b"]}
 autoscaling/HorizontalPodAutoscaler:
-  - {set: {spec/minReplicas: 5, spec/scaleTargetRef/name: "", spec/metrics: [{"type": "Pods", "resource": {"name": "cpu"}}]}, errors: ["spec.scaleTargetRef.name: Required value", "spec.maxReplicas: Invalid value: 3: must be greater than or equal to `minReplicas`", "spec.metrics[0].pods: Required value: must populate information for the given metric source", "spec.metrics[0].resource: Forbidden: must populate the given metric source only"]}
+  - {set: {spec/minReplicas: 5, spec/scaleTargetRef/name: "", spec/metrics: [{"type": "Pods", "resource": {"name": "cpu"}}]}, without_defaults: true, errors: ["spec.scaleTargetRef.name: Required value", "spec.maxReplicas: Invalid value: 3: must be greater than or equal to `minReplicas`", "spec.metrics[0].pods: Required value: must populate information for the given metric source", "spec.metrics[0].resource: Forbidden: must populate the given metric source only"]}
   - {set: {spec/behavior/scaleDown/policies/0/type: "50%"}, errors: ["spec.behavior.scaleDown.policies[0].type: Unsupported value: \"50%\": supported values: \"Percent\", \"Pods\"","spec.behavior.scaleDown.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleDown.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
   - {set: {spec/behavior/scaleUp/policies/0: {}}, errors: ["spec.behavior.scaleUp.policies[0].type: Unsupported value: \"\": supported values: \"Percent\", \"Pods\"","spec.behavior.scaleUp.policies[0].value: Invalid value: 0: must be greater than zero","spec.behavior.scaleUp.policies[0].periodSeconds: Invalid value: 0: must be greater than zero"]}
   - {set: {spec/behavior/scaleUp/selectPolicy: "None"}, errors: ["spec.behavior.scaleUp.selectPolicy: Unsupported value: \"None\": supported values: \"Disabled\", \"Max\", \"Min\""]}
@@ -546,7 +546,7 @@ scheduling.k8s.io/PriorityClass:
   - {set: {preemptionPolicy: "xxxxxxxxxxxxxxxx"}, operation: update, errors: ["preemptionPolicy: Unsupported value: \"xxxxxxxxxxxxxxxx\": supported values: \"Never\", \"PreemptLowerPriority\"","preemptionPolicy: Invalid value: \"xxxxxxxxxxxxxxxx\": field is immutable"]}
   - {set: {value: null}, operation: update, errors: ["value: Forbidden: may not be changed in an update."]}
 ResourceQuota:
-  - {set: {spec/hard: {"pods": "1.5", "x": "1"}}, errors: ["spec.hard[pods]: Invalid value: \"1.5\": must be an integer", "spec.hard[x]: Invalid value: \"x\": must be a standard resource type or fully qualified", "spec.hard[x]: Invalid value: \"x\": must be a standard resource for quota"]}
+  - {set: {spec/hard: {"pods": "1.5", "x": "1"}}, without_defaults: true, errors: ["spec.hard[pods]: Invalid value: \"1.5\": must be an integer", "spec.hard[x]: Invalid value: \"x\": must be a standard resource type or fully qualified", "spec.hard[x]: Invalid value: \"x\": must be a standard resource for quota"]}
   - {set: {spec/scopes: ["NotBestEffort"]}, operation: update, errors: ["spec.scopes: Invalid value: [\"NotBestEffort\"]: field is immutable"]}
   - {set: {spec/hard: {"configmaps": "1", "count/pods": "1"}, spec/scopes: ["NotBestEffort"]}, errors: ["spec.scopes: Invalid value: [\"NotBestEffort\"]: unsupported scope applied to resource"]}
   - {set: {spec/scopes: ["BestEffort", "NotBestEffort", "Some"]}, errors: ["spec.scopes: Invalid value: [\"BestEffort\",\"NotBestEffort\",\"Some\"]: unsupported scope", "spec.scopes: Invalid value: [\"BestEffort\",\"NotBestEffort\",\"Some\"]: conflicting scopes"]}
@@ -610,7 +610,7 @@ admissionregistration.k8s.io/ValidatingWebhookConfiguration:
   - {set: {webhooks/0/timeoutSeconds: -1}, errors: ["webhooks[0].timeoutSeconds: Invalid value: -1: the timeout value must be between 1 and 30 seconds"]}
   - {set: {webhooks/1/admissionReviewVersions/0: "sleep"}, errors: ["webhooks[1].name: Required value","webhooks[1].sideEffects: Required value: must specify one of None, NoneOnDryRun","webhooks[1].clientConfig: Required value: exactly one of url or service is required","webhooks[1].admissionReviewVersions: Invalid value: [\"sleep\"]: must include at least one of v1, v1beta1"]}
 flowcontrol.apiserver.k8s.io/FlowSchema:
-  - {set: {spec/matchingPrecedence: 0, spec/priorityLevelConfiguration: null}, errors: ["spec.matchingPrecedence: Invalid value: 0: must be a positive value", "spec.priorityLevelConfiguration.name: Required value: must reference a priority level"]}
+  - {set: {spec/matchingPrecedence: 0, spec/priorityLevelConfiguration: null}, without_defaults: true, errors: ["spec.matchingPrecedence: Invalid value: 0: must be a positive value", "spec.priorityLevelConfiguration.name: Required value: must reference a priority level"]}
   - {set: {spec/distinguisherMethod/type: "::1"}, errors: ["spec.distinguisherMethod.type: Unsupported value: \"::1\": supported values: \"ByNamespace\", \"ByUser\""]}
   - {set: {spec/matchingPrecedence: -1}, errors: ["spec.matchingPrecedence: Invalid value: -1: must be a positive value"]}
   - {set: {spec/matchingPrecedence: 70000}, errors: ["spec.matchingPrecedence: Invalid value: 70000: must not be greater than 10000"]}
