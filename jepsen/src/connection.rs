@@ -13,12 +13,13 @@ use holdfast_proto::etcd::etcdserverpb::{
     LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, RangeRequest, RequestOp,
     ResponseHeader, TxnRequest,
 };
-use holdfast_proto::etcd::mvccpb::KeyValue;
+use holdfast_proto::etcd::mvccpb::event::EventType;
+use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use holdfast_testkit::raw::{Client, Keys, Options};
 use tonic::{Code, ConnectError, Status};
 
 use super::history::Outcome;
-use super::model::{Body, Condition, Kv, Op, Step, StepResult};
+use super::model::{Body, Change, Condition, Kv, Op, Step, StepResult};
 
 /// Errors that mean the write was never proposed, although the status code does not show that.
 const NEVER_PROPOSED: [&str; 1] = ["etcdserver: too many requests"];
@@ -401,6 +402,18 @@ fn abbreviate(value: &[u8]) -> String {
         Some(abbreviate) if expand(&abbreviate) == value => abbreviate,
         _ => text.into_owned(),
     }
+}
+
+/// Converts a watch event to the model's representation.
+pub(crate) fn change(event: Event) -> Option<Change> {
+    let is_put = event.r#type() == EventType::Put;
+    let kv = event.kv?;
+    Some(Change {
+        revision: kv.mod_revision,
+        key: String::from_utf8_lossy(&kv.key).into_owned(),
+        after: is_put.then(|| Kv::from(kv)),
+        previous: event.prev_kv.map(Kv::from),
+    })
 }
 
 impl From<KeyValue> for Kv {

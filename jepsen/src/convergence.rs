@@ -8,10 +8,9 @@ use holdfast_testkit::raw::StreamError;
 use holdfast_testkit::raw::{Client, Keys};
 use tokio::time::Instant;
 
-use super::connection::Connection;
+use super::connection::{Connection, change};
 use super::model::Change;
 use super::node::{name, names};
-use super::traffic::change;
 use super::world::World;
 
 /// How long to wait for members to reach a revision that one of them has returned. This only bounds the wait: the

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, change};
 use crate::history::{Fault, History, Operation, Outcome};
 use crate::model::{Body, Change, Condition, Op, Step};
 use crate::node::name;
@@ -191,7 +191,7 @@ impl DevCluster {
             let response = timeout(TIMEOUT, watch.next())
                 .await
                 .context("the watch has stalled")??;
-            events.extend(response.events.into_iter().filter_map(traffic::change));
+            events.extend(response.events.into_iter().filter_map(change));
         }
         verify(&world.history.lock(), &events)?;
         self.say(&format!("The watch saw {} events, each once and in order: every acknowledged write, and no refused one.", events.len()));

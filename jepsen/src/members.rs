@@ -10,10 +10,12 @@ use anyhow::{Context, bail, ensure};
 use holdfast_testkit::delay::Delays;
 
 use super::mount::Disk;
-use super::nemesis::{self, Kind};
 use super::network::Network;
 use super::node::{Membership, Node, Setup, name};
 use super::world::World;
+
+/// The names and values of environment variables.
+pub(crate) type Environment = Vec<(String, String)>;
 
 /// Disk images are sparse, so only written data takes space.
 const DISK_BYTES: u64 = 2 << 30;
@@ -23,8 +25,10 @@ const DISK_BYTES: u64 = 2 << 30;
 pub(crate) struct ClusterSpec {
     pub(crate) binary: PathBuf,
     pub(crate) dir: PathBuf,
-    /// The planned faults.
-    pub(crate) faults: Vec<&'static Kind>,
+    /// Prepares a member's directory for the planned faults, and returns its environment variables.
+    pub(crate) environment: fn(&Path) -> anyhow::Result<Environment>,
+    /// With fake syncs, a WAL only loses data if it goes through the page cache.
+    pub(crate) always_caches_log: bool,
     /// Number of initial members.
     pub(crate) members: usize,
     /// Number of slots for members that join later.
@@ -89,9 +93,8 @@ impl Cluster {
             }
             let setup = Setup {
                 binary: spec.binary.clone(),
-                environment: nemesis::environment(&spec.faults, &dir)?,
-                // With fake syncs, a WAL only loses data if it goes through the page cache.
-                always_caches_log: spec.faults.iter().any(|kind| kind.is_control),
+                environment: (spec.environment)(&dir)?,
+                always_caches_log: spec.always_caches_log,
                 dir,
                 data_dir,
                 namespace: network.as_ref().map(|network| network.namespace(index)),
@@ -280,7 +283,8 @@ mod tests {
             // A server that exits immediately.
             binary: PathBuf::from("/bin/false"),
             dir: dir.path().to_owned(),
-            faults: Vec::new(),
+            environment: |_| Ok(Vec::new()),
+            always_caches_log: false,
             members: 1,
             spares: 0,
             has_network: false,

@@ -20,7 +20,7 @@ use super::final_state::finish;
 use super::history::{History, Outcome, read_json, write_json};
 use super::members::{Cluster, ClusterSpec};
 use super::model::Op;
-use super::nemesis::{Kind, Nemesis, Requirement};
+use super::nemesis::{Kind, Nemesis, Requirement, environment};
 use super::node::name;
 use super::workload::{self, Workload};
 use super::world::World;
@@ -160,7 +160,8 @@ pub(super) async fn start_cluster(
     let spec = ClusterSpec {
         binary,
         dir: std::fs::canonicalize(dir)?,
-        faults: kinds.to_vec(),
+        environment: environment(kinds),
+        always_caches_log: kinds.iter().any(|kind| kind.is_control),
         members: config.nodes,
         spares: usize::from(
             kinds

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use super::checker::Verdict;
 use super::config::RunConfig;
 use super::nemesis::{self, Kind};
-use super::report::{Entry, write_index};
+use super::report::{Entry, format_count, write_index};
 use super::run::{self, clear_line};
 use super::workload::KINDS;
 
@@ -202,19 +202,6 @@ pub(crate) fn table(entries: &[Entry]) -> String {
     lines.push(format!("{passed} of {} runs passed", entries.len()));
     lines.push(String::new());
     lines.join("\n")
-}
-
-/// Formats a number with thousands separators, such as `1,234,567`.
-pub(crate) fn format_count(count: u64) -> String {
-    let digits = count.to_string();
-    let mut text = String::new();
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
 }
 
 /// Loads the runs in these directories and checks them again.

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_proto::etcd::mvccpb::Event;
-use holdfast_proto::etcd::mvccpb::event::EventType;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinSet;
@@ -12,7 +10,7 @@ use tokio::time::Instant;
 
 use super::connection::Connection;
 use super::history::{Outcome, Status};
-use super::model::{Change, Kv, Op};
+use super::model::Op;
 use super::watch;
 use super::workload::Workload;
 use super::world::World;
@@ -113,18 +111,6 @@ pub(crate) async fn probe_reads(world: Arc<World>, nodes: Vec<usize>, duration: 
         }
         tokio::time::sleep(INTERVAL).await;
     }
-}
-
-/// Converts a watch event to the model's representation.
-pub(crate) fn change(event: Event) -> Option<Change> {
-    let is_put = event.r#type() == EventType::Put;
-    let kv = event.kv?;
-    Some(Change {
-        revision: kv.mod_revision,
-        key: String::from_utf8_lossy(&kv.key).into_owned(),
-        after: is_put.then(|| Kv::from(kv)),
-        previous: event.prev_kv.map(Kv::from),
-    })
 }
 
 /// Polls the status of one member.

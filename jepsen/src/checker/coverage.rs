@@ -2,9 +2,9 @@
 
 use super::seconds;
 use crate::config::RunConfig;
+use crate::history::ResponseKind;
 use crate::history::{History, Outcome};
 use crate::node::name;
-use crate::watch::ResponseKind;
 
 /// The minimum fraction of the planned operations that must succeed.
 const MIN_OK_RATIO: f64 = 0.1;

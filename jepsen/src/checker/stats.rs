@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::minority;
 use crate::config::RunConfig;
+use crate::history::ResponseKind;
 use crate::history::{Fault, History, Operation, Outcome};
-use crate::watch::ResponseKind;
 
 /// The time within which a member that cannot serve a request should return an error.
 const FAIL_FAST_NS: u64 = 2_000_000_000;

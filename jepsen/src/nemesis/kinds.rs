@@ -377,15 +377,17 @@ impl Testbed<'_> {
     }
 }
 
-/// Returns the environment variables that these faults require for the member in `dir`.
-pub(crate) fn environment(kinds: &[&Kind], dir: &Path) -> anyhow::Result<Vec<(String, String)>> {
+/// Returns the function that prepares a member's directory and environment for these faults.
+pub(crate) fn environment(
+    kinds: &[&Kind],
+) -> fn(&Path) -> anyhow::Result<crate::members::Environment> {
     if kinds
         .iter()
         .any(|kind| kind.requires.contains(&Requirement::Clock))
     {
-        return clock::environment(dir);
+        return clock::environment;
     }
-    Ok(Vec::new())
+    |_| Ok(Vec::new())
 }
 
 #[cfg(test)]

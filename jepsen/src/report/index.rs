@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use super::{PAGE, document, escape, write};
+use super::{PAGE, document, escape, format_count, write};
 use crate::checker::Verdict;
 use crate::config::RunConfig;
-use crate::suite::format_count;
 
 /// A run in an index.
 #[derive(Clone, Debug)]

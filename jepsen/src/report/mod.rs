@@ -34,6 +34,19 @@ fn write(path: &Path, html: &str) -> anyhow::Result<()> {
     fs::write(path, html).with_context(|| format!("cannot write {}", path.display()))
 }
 
+/// Formats a number with thousands separators, such as `1,234,567`.
+pub(crate) fn format_count(count: u64) -> String {
+    let digits = count.to_string();
+    let mut text = String::new();
+    for (index, digit) in digits.chars().enumerate() {
+        if index > 0 && (digits.len() - index).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
 /// Escapes text for HTML.
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());

@@ -2,11 +2,10 @@
 
 use std::fmt::Write as _;
 
-use super::{document, escape, timeline};
+use super::{document, escape, format_count, timeline};
 use crate::checker::{Stats, Verdict};
 use crate::config::RunConfig;
 use crate::history::History;
-use crate::suite::format_count;
 
 pub(super) fn render(config: &RunConfig, history: &History, verdict: &Verdict) -> String {
     let title = format!("{} on {}", config.title(), config.system());

@@ -10,8 +10,8 @@ use rand_chacha::ChaCha8Rng;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::WatchSpec;
 use super::stream::{ResumePoint, Stream};
+use crate::history::WatchSpec;
 use crate::world::World;
 
 /// The delay before a stream is reopened.

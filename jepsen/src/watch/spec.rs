@@ -5,33 +5,13 @@ use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
-use serde::{Deserialize, Serialize};
 
+use crate::history::WatchSpec;
 use crate::model::Change;
 use crate::workload::watched_key;
 
 /// The maximum distance of most start revisions from the current revision.
 const START_SPREAD: i64 = 100;
-
-/// The parameters of a watcher. As in etcd, an empty `end` means one key, and `\0` means all keys from `key` on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct WatchSpec {
-    pub(crate) key: String,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) end: String,
-    /// The start revision, or 0 for the next revision.
-    pub(crate) start: i64,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) no_put: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) no_delete: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) previous: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) progress: bool,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) fragment: bool,
-}
 
 impl WatchSpec {
     /// Watches all keys from revision `start`.

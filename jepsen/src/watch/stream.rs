@@ -15,9 +15,9 @@ use tokio::sync::mpsc;
 use tonic::transport::Endpoint;
 use tonic::{Response, Status, Streaming};
 
-use super::{ResponseKind, WatchSpec, Watcher};
+use crate::connection::change;
+use crate::history::{ResponseKind, WatchSpec, Watcher};
 use crate::model::Change;
-use crate::traffic::change;
 use crate::world::World;
 
 /// Capacity of the request queue. If the server stops reading, further requests fail.

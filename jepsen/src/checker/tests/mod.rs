@@ -9,8 +9,8 @@ use rand_chacha::ChaCha8Rng;
 use super::{Verdict, check};
 use crate::config::RunConfig;
 use crate::history::{Fault, FinalState, History, Operation, Outcome, Status};
+use crate::history::{Record, ResponseKind, WatchSpec, Watcher};
 use crate::model::{Body, Change, Kv, Op, State, StepResult};
-use crate::watch::{Record, ResponseKind, WatchSpec, Watcher};
 use crate::workload::{Kind, Workload};
 
 const MS: u64 = 1_000_000;

@@ -2,8 +2,8 @@
 
 use super::{Scenario, assert_violations, delete, put, verdict};
 use crate::history::{History, Outcome};
+use crate::history::{ResponseKind, WatchSpec, Watcher};
 use crate::model::{Body, Change, Kv, Op, Step};
-use crate::watch::{ResponseKind, WatchSpec, Watcher};
 
 /// Returns revisions 2 to 8: a key is written, deleted and recreated, and two others are written in one transaction.
 fn scenario() -> Scenario {

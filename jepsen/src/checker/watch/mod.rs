@@ -23,10 +23,10 @@ use std::collections::{BTreeSet, HashMap};
 
 use self::reference::{EventCheck, Previous, Reference};
 use super::{Findings, seconds};
+use crate::history::{Delivery, ResponseKind, Watcher};
 use crate::history::{History, Outcome};
 use crate::model::{Change, Op};
 use crate::node::name;
-use crate::watch::{Delivery, ResponseKind, Watcher};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let Some(log) = history.logs.first() else {

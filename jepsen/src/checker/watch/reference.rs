@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
+use crate::history::WatchSpec;
 use crate::model::{Change, Kv};
-use crate::watch::WatchSpec;
 
 /// All changes in order, each with the previous value of its key.
 pub(super) struct Reference<'a> {

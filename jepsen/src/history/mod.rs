@@ -3,6 +3,8 @@
 //! All times are nanoseconds since the start of the run, on one monotonic clock. All clients run in the harness, so the
 //! real-time order of any two records is exact.
 
+mod watch;
+
 use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -11,8 +13,8 @@ use anyhow::Context;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::watch::{Delivery, Record, ResponseKind, WatchSpec, Watcher};
 use super::model::{Body, Change, Op};
-use super::watch::Record;
 
 /// The outcome of an operation: Jepsen's `:ok`, `:fail` and `:info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

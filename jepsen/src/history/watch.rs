@@ -5,9 +5,28 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::WatchSpec;
-use crate::history::{read_lines, write_lines};
+use super::{read_lines, write_lines};
 use crate::model::Change;
+
+/// The parameters of a watcher. As in etcd, an empty `end` means one key, and `\0` means all keys from `key` on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WatchSpec {
+    pub(crate) key: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) end: String,
+    /// The start revision, or 0 for the next revision.
+    pub(crate) start: i64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) no_put: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) no_delete: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) previous: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) progress: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) fragment: bool,
+}
 
 /// One watcher on one stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
