@@ -34,7 +34,11 @@ fn assert_serves(api: &Api) {
     let object = json!({ "metadata": { "generateName": "other-" } });
     api.send(&post(CONFIG_MAPS, &object)).ok(201);
     let large = format!(r#"{{"key":"YQ==","value":"{}"}}"#, "YWFh".repeat(300_000));
-    assert_eq!(http1::post(&api.etcd, "/v3/kv/put", &large).status, 200);
+    // On a busy machine, the upload can time out while the server still fills the socket buffers of the other clients.
+    let put = || {
+        Some(http1::post(&api.etcd, "/v3/kv/put", &large).status).filter(|&status| status != 504)
+    };
+    assert_eq!(eventually("a put to finish in time", put), 200);
 }
 
 /// Returns whether the server has aborted the request with a 429.

@@ -60,7 +60,7 @@ async fn node_with_a_low_file_limit_evicts_idle_connections() {
         .iter()
         .filter_map(|(_, response)| response.as_ref().err());
     assert_eq!(errors.map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
-    node.wait_for_log("too many connections; closing the longest idle ones");
+    node.wait_for_log("too many connections; closing idle ones");
     read_with_retries(&client).await.unwrap();
     for number in 0..50 {
         client.put("after", format!("{number}")).await.unwrap();
