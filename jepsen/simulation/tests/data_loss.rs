@@ -109,7 +109,7 @@ fn replaced_data_dir_loses_writes_if_no_running_member_can_detect_it() {
 #[test]
 fn a_returning_leader_does_not_join_members_that_lost_its_writes() {
     for case in Case::all().filter(Case::may_lose) {
-        for seed in holdfast_testkit::each_seed(3) {
+        for seed in holdfast_testkit::each_seed(holdfast_testkit::repetitions(1, 3)) {
             let verbose = from_env("VERBOSE").is_some();
             let end = run_until_leader_returns(Plan { seed, verbose }, case);
             end.unwrap_or_else(|violation| panic!("{case}, seed {seed}: {violation}"));

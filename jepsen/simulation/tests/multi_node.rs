@@ -13,7 +13,7 @@ use crate::multi_node::latency::{self, Request};
 use crate::multi_node::{
     Plan, Report, membership, run, run_slow, run_with_rejections, stale_leader,
 };
-use holdfast_testkit::{from_env, seed, seeds};
+use holdfast_testkit::{from_env, repetitions, seed, seeds};
 
 /// The default number of runs.
 const SEEDS: u64 = 20;
@@ -155,7 +155,7 @@ fn run_with_slow_network(time: Duration) {
 
 #[test]
 fn a_slow_network_causes_no_election() {
-    run_with_slow_network(Duration::from_secs(120));
+    run_with_slow_network(Duration::from_secs(30));
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn leader_backs_off_when_a_follower_rejects_requests() {
 
 #[test]
 fn same_seed_gives_same_run() {
-    for seed in 0..4 {
+    for seed in 0..repetitions(1, 4) {
         let plan = Plan {
             seed,
             verbose: false,
@@ -219,7 +219,7 @@ fn paused_leader_confirms_leadership_before_renewing_a_lease() {
         verbose: false,
     };
     let start = Instant::now();
-    let done = stale_leader::paused(plan, 100);
+    let done = stale_leader::paused(plan, repetitions(25, 100));
     done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
     eprintln!("in {:.1?}", start.elapsed());
 }

@@ -69,7 +69,7 @@ fn parallel_requests_decode_a_bounded_number_of_bytes() {
         get(PODS).accept(TABLE),
     ] {
         std::thread::scope(|scope| {
-            for _ in 0..16 {
+            for _ in 0..holdfast_testkit::repetitions(5, 16) {
                 scope.spawn(|| assert!(matches!(api.send(&request).status, 200 | 429)));
             }
         });

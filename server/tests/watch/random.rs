@@ -362,7 +362,8 @@ fn run(seed: u64, coverage: &mut Coverage) {
 fn every_watcher_gets_exactly_its_events_in_order_whatever_the_interleaving() {
     let mut coverage = Coverage::default();
     let first = holdfast_testkit::seed();
-    for seed in first..first + 80 {
+    let runs = holdfast_testkit::repetitions(20, 80);
+    for seed in first..first + runs {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut coverage)));
         if let Err(panic) = outcome {
             eprintln!("seed {seed}");
@@ -378,12 +379,16 @@ fn every_watcher_gets_exactly_its_events_in_order_whatever_the_interleaving() {
         snapshots,
     } = coverage;
     assert!(
-        events > 100_000
-            && fragments > 1000
-            && progress > 50
-            && compacted > 100
-            && slow > 10_000
-            && snapshots > 50,
+        [
+            (events, 100_000),
+            (fragments, 1000),
+            (progress, 50),
+            (compacted, 100),
+            (slow, 10_000),
+            (snapshots, 50)
+        ]
+        .into_iter()
+        .all(|(count, minimum)| count > holdfast_testkit::repetitions(minimum / 5, minimum)),
         "{coverage:?}"
     );
 }

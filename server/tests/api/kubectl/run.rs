@@ -166,6 +166,8 @@ impl Run<'_> {
             .env_clear()
             .env("PATH", std::env::var_os("PATH").unwrap_or_default())
             .env("HOME", home)
+            // These processes are short-lived, and would spend much of their time on garbage collection.
+            .env("GOGC", "1000")
             .env("TMPDIR", home)
             // These settings save a third of the CPU time of a short-lived Go program.
             .envs([("GOGC", "off"), ("GOMAXPROCS", "1")])

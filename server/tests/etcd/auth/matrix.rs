@@ -52,6 +52,7 @@ type Connection = http2::SendRequest<Full<Bytes>>;
 
 async fn connect(endpoint: &str) -> Connection {
     let stream = tokio::net::TcpStream::connect(endpoint).await.unwrap();
+    stream.set_nodelay(true).unwrap();
     let io = TokioIo::new(stream);
     let (requests, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
     tokio::spawn(connection);

@@ -496,7 +496,7 @@ fn compaction_keeps_exactly_the_needed_versions_in_memory() {
 
 #[test]
 fn compaction_keeps_exactly_the_needed_versions_on_disk() {
-    for seed in seeds(8) {
+    for seed in seeds(holdfast_testkit::repetitions(3, 8)) {
         run(&mut crate::engines::Rocks::new(), seed);
     }
 }

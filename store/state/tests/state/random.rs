@@ -344,7 +344,9 @@ fn the_memory_engine_follows_the_model() {
 
 #[test]
 fn the_rocksdb_engine_follows_the_model() {
-    run(25_000, || Box::new(crate::engines::Rocks::new()));
+    run(holdfast_testkit::repetitions(10_000, 25_000), || {
+        Box::new(crate::engines::Rocks::new())
+    });
 }
 
 #[test]
