@@ -31,6 +31,14 @@ fn etcdctl(node: &Node, arguments: &[&str]) -> (bool, String) {
     (output.status.success(), String::from_utf8(text).unwrap())
 }
 
+fn wait_for_read_error(node: &Node, reason: &str) {
+    eventually(reason, || {
+        let (succeeded, text) = etcdctl(node, &["get", "precious"]);
+        assert!(!succeeded, "{text}");
+        check(text.contains(reason), text)
+    });
+}
+
 /// Returns the flag with which an operator confirms a copied data directory, taken from the node's log.
 fn confirmation(node: &mut Node) -> String {
     let line = node.wait_for_log("was copied here since the last start");
@@ -55,7 +63,7 @@ enum Copied {
 
 impl Scenario {
     async fn set_up(copied: Copied) -> Self {
-        let cluster = Cluster::new(3).election_timeout(700).started();
+        let cluster = Cluster::new(3).started();
         cluster.put(0, "old", "1").await;
         cluster.wait_for_consistency().await;
         let leader = cluster.leader();
@@ -129,8 +137,7 @@ impl Scenario {
         let victim = self.cluster.node(self.victim);
         victim.wait_for_log("is quarantined: its data directory was lost, or is an old copy");
         // The victim keeps running, and its errors explain why it does not serve requests.
-        let (_, text) = etcdctl(victim, &["get", "precious"]);
-        assert!(text.contains("is quarantined"), "{text}");
+        wait_for_read_error(victim, "is quarantined");
         let health = http::get(&victim.endpoint, "/health");
         assert!(
             health.status == 503 && health.body.contains("is quarantined"),
@@ -180,8 +187,7 @@ async fn write_survives_a_stale_data_dir_that_the_operator_confirms() {
     scenario.restore_copy();
     let mut rejected = scenario.cluster.launch(scenario.victim);
     let confirmation = confirmation(&mut rejected);
-    let (_, text) = etcdctl(&rejected, &["get", "old"]);
-    assert!(text.contains("was copied here"), "{text}");
+    wait_for_read_error(&rejected, "was copied here");
     assert!(rejected.terminate().success());
     scenario.start_without_the_leader(&[&confirmation]);
     scenario.assert_no_data_loss().await;
