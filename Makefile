@@ -71,8 +71,8 @@ test-build: setup
 # Many tests wait for other processes, so they run with two threads per core. Those that need root end in `_as_root`.
 export RUST_TEST_THREADS ?= $(shell echo $$((2 * $$(nproc))))
 test: lint test-build
-	cargo test $(ALL) --no-fail-fast $(if $(SUDO),-- --skip _as_root)
-	$(if $(SUDO),cargo test $(ALL) --no-fail-fast --tests --config 'target."cfg(unix)".runner="sudo -E"' _as_root)
+	cargo test $(ALL) $(if $(SUDO),-- --skip _as_root)
+	$(if $(SUDO),cargo test $(ALL) --tests --config 'target."cfg(unix)".runner="sudo -E"' _as_root)
 
 test-long: test-build
 	@.ci/test-long.sh $(PARTS)
