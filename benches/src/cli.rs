@@ -6,6 +6,7 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser};
 
 use crate::args::{CLUSTER_HEADING, Invocation, OUTPUT_HEADING};
 use crate::load::Workload;
+use crate::report::published;
 use crate::scenarios::control_plane::{self, access, objects};
 use crate::scenarios::{
     catchup, compare, failover, fanout, isolation, kubernetes, latency, load, operations, scale,
@@ -70,6 +71,8 @@ enum Command {
     Objects(objects::Args),
     /// Cost of RBAC and tokens, and latency during a request flood, compared with kube-apiserver
     Access(access::Args),
+    /// Regenerate the tables and plots in Holdfast's documentation from benches/results
+    Docs,
 }
 
 /// Parses the command line and runs the subcommand.
@@ -94,6 +97,7 @@ pub(crate) fn run() -> Result<()> {
         Command::ControlPlane(args) => control_plane::main(args, invocation),
         Command::Objects(args) => objects::main(args, invocation),
         Command::Access(args) => access::main(args, invocation),
+        Command::Docs => published::write(),
     }
 }
 

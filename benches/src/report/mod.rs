@@ -3,6 +3,7 @@
 mod baseline;
 mod html;
 pub(crate) mod plot;
+pub(crate) mod published;
 mod table;
 
 use std::fs;
@@ -10,7 +11,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Error, Result};
 use baseline::{BEFORE, Baseline, NOW};
-use serde::Serialize;
+use plot::Plot;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub(crate) use table::{Layout, Measurement, Summary, Table, count, number, servers};
 
@@ -85,13 +87,12 @@ pub(crate) struct Report {
     parts: Vec<Part>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Part {
     Paragraph(String),
     Table(Table),
-    /// A name and the SVG source.
-    Plot(String, String),
+    Plot { name: String, plot: Plot },
 }
 
 impl Report {
@@ -153,8 +154,9 @@ impl Report {
     }
 
     /// Adds a plot. `name` is also its file name.
-    pub(crate) fn add_plot(&mut self, name: &str, svg: String) {
-        self.parts.push(Part::Plot(name.to_owned(), svg));
+    pub(crate) fn add_plot(&mut self, name: &str, plot: Plot) {
+        let name = name.to_owned();
+        self.parts.push(Part::Plot { name, plot });
     }
 
     /// Prints the report, and writes it to the `--json`, `--html` and `--markdown` files. The JSON also includes the
@@ -165,10 +167,7 @@ impl Report {
         invocation: &Invocation,
         runs: &impl Serialize,
     ) -> Result<()> {
-        let parts = self.parts.iter();
-        let parts: Vec<_> = parts
-            .filter(|part| !matches!(part, Part::Plot(..)))
-            .collect();
+        let parts = &self.parts;
         let json = serde_json::to_string_pretty(&json!({
             "command": invocation.command,
             "options": invocation.options,
@@ -183,7 +182,7 @@ impl Report {
         } else if self.error.is_none() || parts.iter().any(|part| matches!(part, Part::Table(_))) {
             console::print(self.render(Table::to_text))?;
         }
-        let html = html::html(self.error.as_deref(), &self.environment.line(), &self.parts);
+        let html = html::html(self.error.as_deref(), &self.environment.line(), parts)?;
         let files = [
             (&output.json, json),
             (&output.html, html),
@@ -205,9 +204,10 @@ impl Report {
         fs::create_dir_all(directory)
             .with_context(|| format!("creating {}", directory.display()))?;
         for part in &self.parts {
-            if let Part::Plot(name, svg) = part {
+            if let Part::Plot { name, plot } = part {
                 let path = directory.join(format!("{name}.svg"));
-                fs::write(&path, svg).with_context(|| format!("writing {}", path.display()))?;
+                fs::write(&path, plot.to_svg()?)
+                    .with_context(|| format!("writing {}", path.display()))?;
             }
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Report {
             paragraphs.push(match part {
                 Part::Paragraph(text) => text.clone(),
                 Part::Table(table) => layout(table),
-                Part::Plot(..) => continue,
+                Part::Plot { .. } => continue,
             });
         }
         paragraphs.join("\n\n") + "\n"

@@ -2,20 +2,22 @@
 
 use anyhow::{Result, anyhow};
 use plotters::prelude::*;
+use serde::{Deserialize, Serialize};
 
 use crate::report::{Measurement, number, servers};
 
 /// One data series.
-pub(crate) struct Curve<'a> {
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Curve {
     /// The legend label.
-    pub(crate) name: &'a str,
+    pub(crate) name: String,
     /// The `(x, y)` values.
     pub(crate) points: Vec<(f64, f64)>,
 }
 
-impl Curve<'static> {
+impl Curve {
     /// Builds one curve per server from a table column. The row names must be numbers, and become the x values.
-    pub(crate) fn from_column(measurements: &[Measurement], column: usize) -> Vec<Curve<'static>> {
+    pub(crate) fn from_column(measurements: &[Measurement], column: usize) -> Vec<Curve> {
         let curves = servers(measurements).into_iter().map(|name| {
             let matching = measurements
                 .iter()
@@ -24,7 +26,7 @@ impl Curve<'static> {
                 Some((measurement.row.parse().ok()?, measurement.values[column]?))
             });
             Curve {
-                name,
+                name: name.to_owned(),
                 points: points.collect(),
             }
         });
@@ -33,22 +35,23 @@ impl Curve<'static> {
 }
 
 /// The label and scale of an axis.
-#[derive(Clone, Copy)]
-pub(crate) enum Axis<'a> {
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Axis {
     /// Starts at zero.
-    Linear(&'a str),
+    Linear(String),
     /// Base 10. Values must be positive.
-    Logarithmic(&'a str),
+    Logarithmic(String),
 }
 
-impl Axis<'_> {
+impl Axis {
     fn name(&self) -> &str {
         match self {
             Axis::Linear(name) | Axis::Logarithmic(name) => name,
         }
     }
 
-    fn position(self, value: f64) -> f64 {
+    fn position(&self, value: f64) -> f64 {
         match self {
             Axis::Linear(_) => value,
             Axis::Logarithmic(_) => value.max(f64::MIN_POSITIVE).log10(),
@@ -56,7 +59,7 @@ impl Axis<'_> {
     }
 
     /// Returns the tick label for a position.
-    fn label(self, position: f64) -> String {
+    fn label(&self, position: f64) -> String {
         match self {
             Axis::Linear(_) => number(position),
             // Only powers of ten are labeled.
@@ -67,7 +70,7 @@ impl Axis<'_> {
     }
 
     /// Returns the positions of the two ends of the axis.
-    fn range(self, values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
+    fn range(&self, values: impl Iterator<Item = f64> + Clone) -> (f64, f64) {
         let positions = values.map(|value| self.position(value));
         let end = positions.clone().fold(f64::MIN, f64::max);
         match self {
@@ -90,23 +93,28 @@ const COLOURS: [RGBColor; 4] = [
     RGBColor(148, 103, 189),
 ];
 
-/// Draws vertically stacked panels, each with its own y axis, and returns the SVG.
-pub(crate) fn draw(
-    title: &str,
-    x_axis: Axis<'_>,
-    panels: &[(Axis<'_>, Vec<Curve<'_>>)],
-) -> Result<String> {
-    let mut svg = String::new();
-    draw_into(&mut svg, title, x_axis, panels)?;
-    Ok(svg)
+/// Vertically stacked panels, each with its own y axis.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Plot {
+    pub(crate) title: String,
+    pub(crate) x_axis: Axis,
+    pub(crate) panels: Vec<(Axis, Vec<Curve>)>,
 }
 
-fn draw_into(
-    svg: &mut String,
-    title: &str,
-    x_axis: Axis<'_>,
-    panels: &[(Axis<'_>, Vec<Curve<'_>>)],
-) -> Result<()> {
+impl Plot {
+    pub(crate) fn to_svg(&self) -> Result<String> {
+        let mut svg = String::new();
+        draw(&mut svg, self)?;
+        Ok(svg)
+    }
+}
+
+fn draw(svg: &mut String, plot: &Plot) -> Result<()> {
+    let Plot {
+        title,
+        x_axis,
+        panels,
+    } = plot;
     let draw_error = |error: &dyn std::fmt::Display| anyhow!("drawing {title}: {error}");
     let height = 60 + 220 * u32::try_from(panels.len())?;
     let root = SVGBackend::with_string(svg, (900, height)).into_drawing_area();
@@ -151,7 +159,7 @@ fn draw_into(
                 .map_err(|error| draw_error(&error))?;
             if !curve.name.is_empty() {
                 series
-                    .label(curve.name)
+                    .label(&curve.name)
                     .legend(move |(x, y)| PathElement::new([(x, y), (x + 14, y)], colour));
             }
         }
@@ -174,11 +182,11 @@ mod tests {
 
     #[test]
     fn powers_of_ten_are_equally_far_apart_and_labelled_by_their_value() {
-        let axis = Axis::Logarithmic("watchers");
+        let axis = Axis::Logarithmic("watchers".into());
         assert_eq!(axis.range([10.0, 1000.0].into_iter()), (1.0, 3.0));
         let labels = [0.1, 10.0, 30.0, 1000.0].map(|value| axis.label(axis.position(value)));
         assert_eq!(labels, ["0.1", "10", "", "1,000"]);
-        let linear = Axis::Linear("minutes");
+        let linear = Axis::Linear("minutes".into());
         assert_eq!(linear.range([2.0, 5.0].into_iter()), (0.0, 5.0));
     }
 }

@@ -1,6 +1,6 @@
 //! Result tables that compare servers side by side, with medians, ranges and ratios.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::report::baseline::BEFORE;
 
@@ -201,19 +201,20 @@ fn without_unit(column: &str) -> &str {
 }
 
 /// A formatted table.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Table {
     /// The metric names, which are the same for each server.
+    #[serde(skip_deserializing)]
     columns: &'static [&'static str],
     head: Vec<String>,
     rows: Vec<Row>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Row {
     cells: Vec<String>,
     /// Indexed by server, then by column.
-    #[serde(rename = "figures")]
+    #[serde(rename = "figures", skip_deserializing)]
     summaries: Vec<Vec<Option<Summary>>>,
 }
 
@@ -228,6 +229,16 @@ impl Table {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.rows.is_empty()
+    }
+
+    /// Returns the cells of a row in the columns whose header ends with `column`, without their spread.
+    pub(super) fn cells(&self, row: &str, column: &str) -> Vec<&str> {
+        let rows = self.rows.iter().filter(|one| one.cells[0] == row);
+        let cells = rows.flat_map(|row| self.head.iter().zip(&row.cells).skip(1));
+        let cells = cells.filter(|(head, _)| head.ends_with(column));
+        cells
+            .filter_map(|(_, cell)| cell.split(' ').next())
+            .collect()
     }
 
     pub(super) fn lines(&self) -> impl Iterator<Item = &Vec<String>> {

@@ -10,7 +10,7 @@ use crate::cluster::{self, Impact};
 use crate::latency::Latency;
 use crate::load::watch::WatchPattern;
 use crate::load::{self, Plan, Workload};
-use crate::report::plot::{self, Axis, Curve};
+use crate::report::plot::{Axis, Curve, Plot};
 use crate::report::{self, Layout, Measurement, OutputArgs, PlotArgs, Report};
 use crate::scenarios::testbed::{self, Progress, Subject, Testbed, TestbedArgs};
 
@@ -248,7 +248,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         Err(error) => report.set_error(error),
     }
     if !points.is_empty() {
-        settings.add_results(&mut report, &points)?;
+        settings.add_results(&mut report, &points);
     }
     report.publish(&args.output, invocation, &points)?;
     report.write_plots(&args.plots)?;
@@ -256,7 +256,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
 }
 
 impl Settings {
-    fn add_results(&self, report: &mut Report, points: &[Point]) -> Result<()> {
+    fn add_results(&self, report: &mut Report, points: &[Point]) {
         report.add_paragraph(format!(
             "Watchers are on up to 100 streams of 10 connections, and puts have {} bytes. The throughput run puts as fast \
              as possible. The latency run sends {} puts per second, and measures from the scheduled time of a put until \
@@ -290,10 +290,9 @@ impl Settings {
             let measurements = add_pattern_table(report, *pattern, &points.collect::<Vec<_>>());
             if !measurements.is_empty() {
                 let name = format!("fanout-{}", pattern.name());
-                report.add_plot(&name, draw(pattern.rows(), &measurements)?);
+                report.add_plot(&name, plot(pattern.rows(), &measurements));
             }
         }
-        Ok(())
     }
 }
 
@@ -330,21 +329,21 @@ fn add_pattern_table(report: &mut Report, pattern: Pattern, points: &[&Point]) -
 }
 
 /// Plots throughput and latency against the number of watchers.
-fn draw(title: &str, measurements: &[Measurement]) -> Result<String> {
+fn plot(title: &str, measurements: &[Measurement]) -> Plot {
     let curves = |column| Curve::from_column(measurements, column);
-    plot::draw(
-        title,
-        Axis::Logarithmic("watchers"),
-        &[
-            (Axis::Linear("events/s"), curves(0)),
-            (Axis::Logarithmic("p99, ms"), curves(2)),
+    Plot {
+        title: title.to_owned(),
+        x_axis: Axis::Logarithmic("watchers".into()),
+        panels: vec![
+            (Axis::Linear("events/s".into()), curves(0)),
+            (Axis::Logarithmic("p99, ms".into()), curves(2)),
         ],
-    )
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Pattern, Point, add_pattern_table, draw};
+    use super::{Pattern, Point, add_pattern_table, plot};
     use crate::latency::Latency;
     use crate::report::Report;
     use crate::servers::Environment;
@@ -376,7 +375,7 @@ mod tests {
             .map(|measurements| (&*measurements.row, measurements.values.len()))
             .collect();
         assert_eq!(rows, [("10", 3), ("10", 3), ("100", 3)]);
-        let svg = draw("title", &measurements).unwrap();
+        let svg = plot("title", &measurements).to_svg().unwrap();
         assert!(svg.contains("holdfast") && svg.contains("etcd"));
         assert!(svg.contains("p99, ms") && svg.ends_with("</svg>\n"));
     }

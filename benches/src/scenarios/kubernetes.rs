@@ -13,7 +13,7 @@ use crate::cluster::Impact;
 use crate::latency::Latency;
 use crate::load::watch::WatchPattern;
 use crate::load::{self, MixEntry, Plan, Workload, unary};
-use crate::report::plot::{self, Axis, Curve};
+use crate::report::plot::{Axis, Curve, Plot};
 use crate::report::{self, Layout, Measurement, OutputArgs, PlotArgs, Report, count};
 use crate::scenarios::testbed::{self, Progress, Subject, Target, Testbed, TestbedArgs};
 use crate::servers::MEMBERS;
@@ -249,7 +249,7 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         for subject in &subjects {
             report.add_paragraph(summary(subject.name(), &results, max_nodes));
         }
-        add_results(&mut report, &results)?;
+        add_results(&mut report, &results);
     }
     report.publish(&args.output, invocation, &results)?;
     report.write_plots(&args.plots)?;
@@ -291,7 +291,7 @@ const COLUMNS: &[&str] = &[
     "CPU %",
 ];
 
-fn add_results(report: &mut Report, sizes: &[SizeResult]) -> Result<()> {
+fn add_results(report: &mut Report, sizes: &[SizeResult]) {
     let has_cpu = sizes.iter().any(|size| size.cpu_percent.is_some());
     let columns = if has_cpu { COLUMNS } else { &COLUMNS[..4] };
     let measurements = sizes.iter().map(|size| {
@@ -323,16 +323,15 @@ fn add_results(report: &mut Report, sizes: &[SizeResult]) -> Result<()> {
     };
     let measurements = report.add_measurements(layout, measurements);
     let curves = |column| Curve::from_column(&measurements, column);
-    let svg = plot::draw(
-        "Kubernetes workload",
-        Axis::Logarithmic("nodes"),
-        &[
-            (Axis::Logarithmic("writes, p99 ms"), curves(1)),
-            (Axis::Logarithmic("events, p99 ms"), curves(2)),
+    let plot = Plot {
+        title: "Kubernetes workload".to_owned(),
+        x_axis: Axis::Logarithmic("nodes".into()),
+        panels: vec![
+            (Axis::Logarithmic("writes, p99 ms".into()), curves(1)),
+            (Axis::Logarithmic("events, p99 ms".into()), curves(2)),
         ],
-    )?;
-    report.add_plot("kubernetes", svg);
-    Ok(())
+    };
+    report.add_plot("kubernetes", plot);
 }
 
 #[cfg(test)]

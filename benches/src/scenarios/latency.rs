@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::args::{self, Invocation};
 use crate::load::{self, Outcome, Plan, Workload};
-use crate::report::plot::{self, Axis, Curve};
+use crate::report::plot::{Axis, Curve, Plot};
 use crate::report::{self, Layout, Measurement, OutputArgs, PlotArgs, Report, Summary};
 use crate::scenarios::testbed::Progress;
 use crate::servers::{Cluster, LocalServers, LocalServersArgs, MEMBERS, ServerKind, Topology};
@@ -177,12 +177,12 @@ pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
         // Alternate the order, so that a slowdown of the machine affects both servers.
         local.servers.reverse();
     }
-    let report = report(args, &local, &runs)?;
+    let report = report(args, &local, &runs);
     report.publish(&args.output, invocation, &runs)?;
     report.write_plots(&args.plots)
 }
 
-fn report(args: &Args, local: &LocalServers, runs: &[Run]) -> Result<Report> {
+fn report(args: &Args, local: &LocalServers, runs: &[Run]) -> Report {
     let mut report = Report::new(local.environment.clone());
     report.add_paragraph(format!(
         "Each server is a cluster of three members on this machine. Clients are spread over all members, except that a \
@@ -206,10 +206,10 @@ fn report(args: &Args, local: &LocalServers, runs: &[Run]) -> Result<Report> {
         load.map_or_else(String::new, |load| load.floor(local.environment.delays))
     });
     report.add_table(table);
-    if let Some(svg) = draw(&args.loads, local.environment.delays, &measurements)? {
-        report.add_plot("latency", svg);
+    if let Some(plot) = plot(&args.loads, local.environment.delays, &measurements) {
+        report.add_plot("latency", plot);
     }
-    Ok(report)
+    report
 }
 
 fn measurement(run: &Run) -> Measurement {
@@ -231,17 +231,17 @@ fn measurement(run: &Run) -> Measurement {
 }
 
 /// Plots the latency of writes over their rate. Returns `None` if there are fewer than two rates.
-fn draw(loads: &[Load], delays: Delays, measurements: &[Measurement]) -> Result<Option<String>> {
+fn plot(loads: &[Load], delays: Delays, measurements: &[Measurement]) -> Option<Plot> {
     let rates = loads.iter().filter_map(|load| match load {
         Load::Writes(rate) => Some(*rate),
         _ => None,
     });
     let rates: BTreeSet<u32> = rates.collect();
     if rates.len() < 2 {
-        return Ok(None);
+        return None;
     }
     let curves = |column: usize| {
-        let curve = |name| {
+        let curve = |name: &str| {
             let points = rates.iter().filter_map(|&rate| {
                 let row = Load::Writes(rate).to_string();
                 let rounds = measurements
@@ -251,24 +251,26 @@ fn draw(loads: &[Load], delays: Delays, measurements: &[Measurement]) -> Result<
                 Some((f64::from(rate), summary.median))
             });
             Curve {
-                name,
+                name: name.to_owned(),
                 points: points.collect(),
             }
         };
         let floor = 2.0 * delays.round_trip_ms + delays.sync_ms;
         let floor = Curve {
-            name: "floor at a follower",
+            name: "floor at a follower".to_owned(),
             points: rates.iter().map(|&rate| (f64::from(rate), floor)).collect(),
         };
         let servers = report::servers(measurements).into_iter();
         servers.map(curve).chain([floor]).collect()
     };
-    let title = format!("Write latency: {delays}");
-    let panels = [
-        (Axis::Linear("p50, ms"), curves(0)),
-        (Axis::Linear("p99, ms"), curves(1)),
-    ];
-    plot::draw(&title, Axis::Linear("writes/s"), &panels).map(Some)
+    Some(Plot {
+        title: format!("Write latency: {delays}"),
+        x_axis: Axis::Linear("writes/s".into()),
+        panels: vec![
+            (Axis::Linear("p50, ms".into()), curves(0)),
+            (Axis::Linear("p99, ms".into()), curves(1)),
+        ],
+    })
 }
 
 #[cfg(test)]

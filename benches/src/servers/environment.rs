@@ -5,11 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use holdfast_testkit::delay::Delays;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The machine, the server versions and the date.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Environment {
+    /// The commit of the checkout that this program was built in, from which `make bench` also builds the server.
+    pub(crate) commit: String,
     /// The CPU model.
     pub(crate) cpu: String,
     /// Cores shared by the servers and the load generator.
@@ -42,11 +45,12 @@ impl Environment {
                 .to_owned()
         };
         let mut servers: Vec<_> = binaries
-            .map(|binary| server_version(&output(binary, "--version")))
+            .map(|binary| server_version(&output(binary, &["--version"])))
             .filter(|version| !version.is_empty())
             .collect();
         servers.dedup();
         Environment {
+            commit: commit(),
             cpu: field(&read("/proc/cpuinfo"), "model name"),
             cores: std::thread::available_parallelism().map_or(0, usize::from),
             memory_mib: first(field(&read("/proc/meminfo"), "MemTotal"))
@@ -56,7 +60,7 @@ impl Environment {
             file_system: file_system(&read("/proc/mounts"), dir),
             load_average: first(read("/proc/loadavg")).parse().unwrap_or(0.0),
             servers,
-            date: output(Path::new("date"), "+%F %R %Z"),
+            date: output(Path::new("date"), &["+%F %R %Z"]),
             has_tls: false,
             delays: Delays::default(),
         }
@@ -74,6 +78,7 @@ impl Environment {
     /// Formats the environment as one line.
     pub(crate) fn line(&self) -> String {
         let Environment {
+            commit: _,
             cpu,
             cores,
             memory_mib,
@@ -126,10 +131,20 @@ fn file_system(mounts: &str, dir: &Path) -> String {
         .map_or_else(String::new, |(_, kind)| kind.to_owned())
 }
 
+/// Returns the abbreviated commit, with `-dirty` if anything but the results has changed. Empty outside of a checkout.
+fn commit() -> String {
+    let git = |arguments: &[&str]| {
+        let arguments = [&["-C", env!("CARGO_MANIFEST_DIR")], arguments].concat();
+        output(Path::new("git"), &arguments)
+    };
+    let changes = git(&["status", "--porcelain", "-uno", ":/", ":!results"]);
+    git(&["rev-parse", "--short=8", "HEAD"]) + if changes.is_empty() { "" } else { "-dirty" }
+}
+
 /// Runs a program and returns its standard output.
-fn output(program: &Path, argument: &str) -> String {
+fn output(program: &Path, arguments: &[&str]) -> String {
     let output = Command::new(program)
-        .arg(argument)
+        .args(arguments)
         .env("TZ", "UTC")
         .output();
     let output = output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned());

@@ -16,7 +16,7 @@ use crate::load::timed::{self, RequestFactory, TimeSeries, TimedLoad};
 use crate::load::unary::{self, PUT, RANGE};
 use crate::load::{Plan, Workload};
 use crate::process::Usage;
-use crate::report::plot::{self, Axis, Curve};
+use crate::report::plot::{Axis, Curve, Plot};
 use crate::servers::Server;
 use crate::wire::{AdminClient, Request, ResponseSummary};
 
@@ -234,9 +234,9 @@ impl SizeSample {
     }
 }
 
-fn sizes(samples: &[SizeSample]) -> Vec<Curve<'static>> {
-    let curve = |name, metric: fn(&SizeSample) -> f64| Curve {
-        name,
+fn sizes(samples: &[SizeSample]) -> Vec<Curve> {
+    let curve = |name: &str, metric: fn(&SizeSample) -> f64| Curve {
+        name: name.to_owned(),
         points: samples
             .iter()
             .map(|sample| (sample.minutes, metric(sample)))
@@ -250,9 +250,9 @@ fn sizes(samples: &[SizeSample]) -> Vec<Curve<'static>> {
     ]
 }
 
-fn latencies(series: &TimeSeries) -> Vec<Curve<'static>> {
-    let curve = |name, metric: fn(&crate::latency::Latency) -> f64| Curve {
-        name,
+fn latencies(series: &TimeSeries) -> Vec<Curve> {
+    let curve = |name: &str, metric: fn(&crate::latency::Latency) -> f64| Curve {
+        name: name.to_owned(),
         points: series
             .intervals
             .iter()
@@ -377,18 +377,18 @@ pub(super) fn churn(settings: &Settings, server: &Server, dir: &Path) -> Result<
     let plot_path = settings
         .plots
         .join(format!("churn-{}.svg", settings.kind.name()));
-    let svg = plot::draw(
-        &format!(
+    let plot = Plot {
+        title: format!(
             "{}: repeatedly creating and deleting a prefix",
             settings.kind.name()
         ),
-        Axis::Linear("minutes"),
-        &[
-            (Axis::Linear("list, ms"), latencies(&series)),
-            (Axis::Linear("MiB"), sizes(&samples)),
+        x_axis: Axis::Linear("minutes".into()),
+        panels: vec![
+            (Axis::Linear("list, ms".into()), latencies(&series)),
+            (Axis::Linear("MiB".into()), sizes(&samples)),
         ],
-    )?;
-    fs::write(plot_path, svg)?;
+    };
+    fs::write(plot_path, plot.to_svg()?)?;
     Ok(json!({
         "minutes": duration.as_secs_f64() / 60.0,
         "keys_made_and_deleted": deleted,
@@ -485,19 +485,19 @@ pub(super) fn steady(settings: &Settings, server: &Server, dir: &Path) -> Result
     let plot_path = settings
         .plots
         .join(format!("steady-{}.svg", settings.kind.name()));
-    let svg = plot::draw(
-        &format!(
+    let plot = Plot {
+        title: format!(
             "{}: {} puts per second of {VALUE} bytes, {keys} keys",
             settings.kind.name(),
             writes.rate.unwrap_or_default()
         ),
-        Axis::Linear("minutes"),
-        &[
-            (Axis::Linear("put, ms"), latencies(&series)),
-            (Axis::Linear("MiB"), sizes(&samples)),
+        x_axis: Axis::Linear("minutes".into()),
+        panels: vec![
+            (Axis::Linear("put, ms".into()), latencies(&series)),
+            (Axis::Linear("MiB".into()), sizes(&samples)),
         ],
-    )?;
-    fs::write(plot_path, svg)?;
+    };
+    fs::write(plot_path, plot.to_svg()?)?;
     Ok(json!({
         "minutes": duration.as_secs_f64() / 60.0,
         "rate": writes.rate,
