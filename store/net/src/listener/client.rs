@@ -6,12 +6,21 @@ use std::sync::{Arc, LazyLock};
 
 /// Identifies a client. Authenticated ones are a keyed hash of their name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct ClientId(pub(super) u64);
+pub(super) struct ClientId(u64);
 
 impl ClientId {
     /// The service has not named a client for the connection.
     pub(super) const UNKNOWN: Self = Self(0);
     pub(super) const ANONYMOUS: Self = Self(1);
+
+    /// Authenticated clients are hashed to this many buckets, so that tables by client have a fixed size.
+    pub(super) const BUCKETS: u16 = 1024;
+
+    /// Returns the bucket of an authenticated client.
+    pub(super) fn bucket(self) -> Option<usize> {
+        let bucket = usize::try_from(self.0 % u64::from(Self::BUCKETS)).ok();
+        bucket.filter(|_| !matches!(self, Self::UNKNOWN | Self::ANONYMOUS))
+    }
 }
 
 /// The client of a connection, which the service names. The connections of one client take turns to be read, and those

@@ -16,9 +16,6 @@ use tokio::sync::oneshot;
 
 use super::client::{Client, ClientId};
 
-/// Authenticated clients are hashed to this many queues.
-const AUTHENTICATED_QUEUES: u16 = 1024;
-
 /// How much a queued connection may read in its turn, and how many get a turn before the other tasks run.
 const TURN_BYTES: usize = 16 * 1024;
 const TURNS_PER_ROUND: usize = 16;
@@ -39,7 +36,7 @@ struct Queue {
 impl FairQueues {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self(
-            (0..2 + AUTHENTICATED_QUEUES)
+            (0..2 + ClientId::BUCKETS)
                 .map(|_| Mutex::default())
                 .collect(),
         ))
@@ -98,10 +95,7 @@ impl Reader {
     fn queue_index(&self) -> usize {
         match self.client.id() {
             ClientId::UNKNOWN if self.total_bytes < NEW_CONNECTION_BYTES => 0,
-            ClientId::UNKNOWN | ClientId::ANONYMOUS => 1,
-            ClientId(hash) => {
-                2 + usize::try_from(hash % u64::from(AUTHENTICATED_QUEUES)).unwrap_or(0)
-            }
+            client => client.bucket().map_or(1, |bucket| 2 + bucket),
         }
     }
 }

@@ -42,6 +42,9 @@ const MAX_OPEN_REQUESTS: u32 = 100_000;
 /// The weight of open requests that every connection may have, regardless of the others.
 const GUARANTEED_REQUESTS: u32 = 64;
 
+/// The same for all connections of an authenticated client on a shard. A controller has hundreds of watches on one.
+const GUARANTEED_CLIENT_REQUESTS: u32 = 1024;
+
 /// Each time that a request holds this much more memory, it weighs one more.
 const WEIGHT_UNIT_BYTES: usize = 4096;
 
@@ -62,11 +65,25 @@ pub(super) struct ConnectionLimiter {
     /// The free slots.
     slots: Arc<Semaphore>,
     send_permits: Arc<Semaphore>,
-    /// The weight of the open requests per shard.
-    open: Vec<Arc<AtomicU32>>,
+    open: Vec<Arc<OpenRequests>>,
     queues: Vec<Arc<FairQueues>>,
     epoch: Instant,
     registry: Mutex<Registry>,
+}
+
+/// The weight of the open requests of a shard.
+struct OpenRequests {
+    total: AtomicU32,
+    by_client: [AtomicU32; ClientId::BUCKETS as usize],
+}
+
+impl Default for OpenRequests {
+    fn default() -> Self {
+        Self {
+            total: AtomicU32::new(0),
+            by_client: std::array::from_fn(|_| AtomicU32::new(0)),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -84,8 +101,7 @@ pub(super) struct ConnectionState {
     send_permits: Arc<Semaphore>,
     /// The weight of the requests whose response is not complete.
     requests: AtomicU32,
-    /// The same for all connections of the shard.
-    open: Arc<AtomicU32>,
+    open: Arc<OpenRequests>,
     pub(super) queues: Arc<FairQueues>,
     pub(super) client: Client,
     /// Milliseconds since `epoch`.
@@ -311,6 +327,8 @@ impl Drop for ConnectionSlot {
 /// A request in progress. Its connection is not idle while this exists.
 pub(super) struct ActiveRequest {
     state: Arc<ConnectionState>,
+    /// The bucket of the client, if the connection had one when the request began.
+    bucket: Option<usize>,
     weight: u32,
 }
 
@@ -318,6 +336,7 @@ impl ActiveRequest {
     pub(super) fn new(state: &Arc<ConnectionState>) -> Self {
         let mut request = Self {
             state: state.clone(),
+            bucket: state.client.id().bucket(),
             weight: 0,
         };
         request.charge(WEIGHT_UNIT_BYTES);
@@ -344,17 +363,33 @@ impl ActiveRequest {
     fn charge(&mut self, bytes: usize) {
         let weight = u32::try_from(bytes / WEIGHT_UNIT_BYTES).unwrap_or(MAX_OPEN_REQUESTS);
         self.weight += weight;
-        self.state.requests.fetch_add(weight, Ordering::Relaxed);
-        self.state.open.fetch_add(weight, Ordering::Relaxed);
+        for counter in self.counters() {
+            counter.fetch_add(weight, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the counters that include this request.
+    fn counters(&self) -> impl Iterator<Item = &AtomicU32> {
+        let ConnectionState { open, requests, .. } = &*self.state;
+        [requests, &open.total]
+            .into_iter()
+            .chain(self.client_counter())
+    }
+
+    fn client_counter(&self) -> Option<&AtomicU32> {
+        self.bucket.map(|bucket| &self.state.open.by_client[bucket])
     }
 
     /// Returns whether the connection has more open requests than its shard has capacity left. One connection thus gets
     /// at most half of the capacity, and the next one half of the rest, so a greedy client leaves enough for those that
-    /// need a few hundred.
+    /// need a few hundred. With many connections it does not, so the other clients have a guarantee.
     pub(super) fn exceeds_limit(&self) -> bool {
         let ConnectionState { open, requests, .. } = &*self.state;
-        let available = MAX_OPEN_REQUESTS.saturating_sub(open.load(Ordering::Relaxed));
+        let available = MAX_OPEN_REQUESTS.saturating_sub(open.total.load(Ordering::Relaxed));
         requests.load(Ordering::Relaxed) > available.max(GUARANTEED_REQUESTS)
+            && self
+                .client_counter()
+                .is_none_or(|client| client.load(Ordering::Relaxed) > GUARANTEED_CLIENT_REQUESTS)
     }
 }
 
@@ -362,10 +397,9 @@ impl Drop for ActiveRequest {
     fn drop(&mut self) {
         let now = millis_since(self.state.epoch);
         self.state.idle_since.store(now, Ordering::Relaxed);
-        self.state
-            .requests
-            .fetch_sub(self.weight, Ordering::Relaxed);
-        self.state.open.fetch_sub(self.weight, Ordering::Relaxed);
+        for counter in self.counters() {
+            counter.fetch_sub(self.weight, Ordering::Relaxed);
+        }
     }
 }
 
@@ -548,16 +582,36 @@ mod tests {
         }
     }
 
+    /// Opens requests until one is rejected.
+    fn open(slot: &ConnectionSlot) -> Vec<ActiveRequest> {
+        let begin =
+            || Some(ActiveRequest::new(&slot.state)).filter(|request| !request.exceeds_limit());
+        std::iter::from_fn(begin).collect()
+    }
+
+    #[test]
+    fn a_client_that_fills_a_shard_leaves_the_others_their_watches() {
+        let limiter = ConnectionLimiter::new(100, 1);
+        let connect = |name: &str| {
+            let slot = register(&limiter, REMOTE).unwrap();
+            slot.state.client.set_authenticated(name);
+            slot
+        };
+        let tenant: Vec<_> = (0..20).map(|_| connect("tenant")).collect();
+        let watches: Vec<_> = tenant.iter().map(open).collect();
+        assert_eq!(watches[19].len(), GUARANTEED_REQUESTS as usize);
+        let bucket = |slot: &ConnectionSlot| slot.state.client.id().bucket();
+        let mut others = (0..).map(|number| connect(&format!("controller-{number}")));
+        let controller = others
+            .find(|slot| bucket(slot) != bucket(&tenant[0]))
+            .unwrap();
+        assert_eq!(open(&controller).len(), GUARANTEED_CLIENT_REQUESTS as usize);
+    }
+
     #[test]
     fn open_requests_per_connection_are_limited() {
         let limiter = ConnectionLimiter::new(20, 1);
         let [greedy, other, modest] = [(); 3].map(|()| register(&limiter, REMOTE).unwrap());
-        // Opens requests until one is rejected.
-        let open = |slot: &ConnectionSlot| {
-            let begin =
-                || Some(ActiveRequest::new(&slot.state)).filter(|request| !request.exceeds_limit());
-            std::iter::from_fn(begin).collect::<Vec<_>>()
-        };
         let half = open(&greedy);
         assert_eq!(half.len(), MAX_OPEN_REQUESTS as usize / 2);
         let quarter = open(&other);
@@ -590,7 +644,7 @@ mod tests {
         let slot = limiter
             .register(limiter.acquire().await, ([127, 0, 0, 1], 1).into(), 0)
             .unwrap();
-        let weight = || slot.state.open.load(Ordering::Relaxed);
+        let weight = || slot.state.open.total.load(Ordering::Relaxed);
         let mut request = ActiveRequest::new(&slot.state);
         request.charge_head(
             &Request::get(format!("/?{}", "a&".repeat(30_000)))

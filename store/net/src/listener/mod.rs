@@ -11,7 +11,7 @@
 //! - time to complete the handshake and send the first byte, and between two HTTP/1.1 requests: the connection is
 //!   closed;
 //! - concurrent streams per connection: the limit is advertised, and the client waits or the stream is rejected;
-//! - open requests per shard: a connection that has more than the remaining capacity gets status 429;
+//! - open requests per shard: a connection that has more than the remaining capacity gets status 429, unless its client has few;
 //! - bytes buffered for sending on a stream: the body is not polled.
 //!
 //! A panic in a handler or in its response body fails only that request.
