@@ -288,3 +288,29 @@ fn tokens_and_access_reviews_are_bounded() {
         r#""allowed":false"#,
     );
 }
+
+#[test]
+fn requests_of_a_node_do_not_each_hold_its_decoded_pods() {
+    let api = start();
+    let claim = json!({
+        "metadata": { "name": "large", "finalizers": list(40_000, |number| json!(format!("a.b/{number}"))) },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    });
+    api.create("/api/v1/namespaces/default/persistentvolumeclaims", &claim);
+    let mut large = pod("large");
+    large["spec"]["nodeName"] = json!("n1");
+    large["spec"]["containers"][0]["args"] = json!(vec![""; 400_000]);
+    large["spec"]["volumes"] =
+        json!([{ "name": "a", "persistentVolumeClaim": { "claimName": "large" } }]);
+    api.create(PODS, &large);
+    let secret = get("/api/v1/namespaces/default/secrets/unrelated")
+        .header("impersonate-user", "system:node:n1")
+        .header("impersonate-group", "system:nodes");
+    let mut connections: Vec<_> = (0..600).map(|_| api.connect()).collect();
+    for connection in &mut connections {
+        connection.write(&secret).unwrap();
+    }
+    for _ in 0..4 {
+        api.read(CONFIG_MAPS);
+    }
+}

@@ -70,6 +70,7 @@ pub(crate) struct Authorizer {
     auth_options: Arc<AuthOptions>,
     webhook: Option<Webhook>,
     pub(crate) rbac: RbacCache,
+    node_turns: node::Turns,
 }
 
 impl Authorizer {
@@ -83,6 +84,7 @@ impl Authorizer {
             auth_options,
             webhook,
             rbac: RbacCache::new(),
+            node_turns: node::Turns::default(),
         }
     }
 

@@ -1,6 +1,7 @@
 //! The Node authorizer: a kubelet may access the objects that belong to its node or that its pods use.
 
 use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, RandomState};
 
 use holdfast_machinery::auth::node_authorizer::{
     Decision as NodeDecision, readable_names, volume_references_secret,
@@ -9,6 +10,7 @@ use holdfast_machinery::auth::{Attributes, node_authorizer};
 use holdfast_machinery::json::Value;
 use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::selector::Selector;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::{Authorizer, Decision};
 use crate::authentication::preconditions::{AuthPreconditions, require_resource_version};
@@ -21,6 +23,23 @@ const CLAIMS: &str = "persistentvolumeclaims";
 
 /// Occurs in every pod that uses a claim: in `persistentVolumeClaim` or in `volumeClaimTemplate`.
 const CLAIM_NEEDLE: &str = "olumeClaim";
+
+/// Runs one search through the pods of a node at a time. A search holds them while it yields, and has no seat yet.
+#[derive(Default)]
+pub(super) struct Turns {
+    /// Each is shared by the nodes whose names have the same hash.
+    locks: [Mutex<()>; 32],
+    hasher: RandomState,
+}
+
+impl Turns {
+    async fn wait(&self, node: &str) -> MutexGuard<'_, ()> {
+        let hash = self.hasher.hash_one(node).to_le_bytes()[0];
+        self.locks[usize::from(hash) % self.locks.len()]
+            .lock()
+            .await
+    }
+}
 
 impl Authorizer {
     pub(crate) async fn authorize_node(&self, node: &str, attrs: &Attributes<'_>) -> Decision {
@@ -122,6 +141,7 @@ impl Authorizer {
         }
         // The name of an ephemeral volume's claim is the only one that does not occur in the pod.
         let needle = if resource == CLAIMS { "" } else { name };
+        let _turn = self.node_turns.wait(node).await;
         let mut pods = self.pods_on(snapshot, node, namespace).await?;
         let mut time = TimeSlice::start();
         while let Some((key, pod)) = next_containing(&mut pods, needle, &mut time).await? {
@@ -144,6 +164,7 @@ impl Authorizer {
         (namespace, name): (&str, &str),
         preconditions: &mut AuthPreconditions,
     ) -> Result<bool, Status> {
+        let _turn = self.node_turns.wait(node).await;
         let mut pods = self.pods_on(snapshot, node, "").await?;
         let mut time = TimeSlice::start();
         while let Some((pod_key, pod)) = next_containing(&mut pods, CLAIM_NEEDLE, &mut time).await?
