@@ -305,6 +305,7 @@ pub(crate) struct FlowControl {
     authenticating: Semaphore,
     /// Shared by the tenants whose names have the same hash.
     authorizing: [Semaphore; 16],
+    authorizing_anonymous: Semaphore,
     hasher: RandomState,
     rejected: Semaphore,
     levels: Mutex<HashMap<String, Arc<Level>>>,
@@ -346,6 +347,7 @@ impl Default for FlowControl {
             exempt_queue: Semaphore::new(8 * DEFAULT_QUEUE_LENGTH),
             authenticating: Semaphore::new(MAX_UNQUEUED),
             authorizing: std::array::from_fn(|_| Semaphore::new(MAX_UNQUEUED / 4)),
+            authorizing_anonymous: Semaphore::new(MAX_UNQUEUED / 4),
             hasher: RandomState::new(),
             rejected: Semaphore::new(MAX_UNQUEUED),
             levels: Mutex::default(),
@@ -364,7 +366,8 @@ impl FlowControl {
         if let Some(result) = poll_immediate(steps.as_mut()).await {
             return result;
         }
-        let _seat = try_seat(match user.filter(|user| user.name != ANONYMOUS_USER) {
+        let _seat = try_seat(match user {
+            Some(user) if user.name == ANONYMOUS_USER => &self.authorizing_anonymous,
             Some(user) => {
                 &self.authorizing[usize::from(self.hasher.hash_one(tenant(user)).to_le_bytes()[0])
                     % self.authorizing.len()]
@@ -647,13 +650,15 @@ mod tests {
                 .all(|request| request.now_or_never().is_none())
         );
         assert!(wait().now_or_never().unwrap().is_err());
-        let (kubelet, barrier) = (UserInfo::default(), std::pin::pin!(std::future::pending()));
-        assert!(
-            flow_control
-                .run_unclassified::<()>(Some(&kubelet), barrier)
-                .now_or_never()
-                .is_none()
-        );
+        for name in ["system:node:a", ANONYMOUS_USER] {
+            let user = UserInfo {
+                name: name.into(),
+                ..UserInfo::default()
+            };
+            let barrier = std::pin::pin!(std::future::pending());
+            let authorization = flow_control.run_unclassified::<()>(Some(&user), barrier);
+            assert!(authorization.now_or_never().is_none());
+        }
         let cached = std::pin::pin!(async { Ok(()) });
         assert!(
             flow_control
