@@ -127,12 +127,13 @@ part_doc() { make --no-print-directory doc; }
 # Failpoints that deliberately break a guarantee. A test must catch each one. ONLY selects a subset.
 part_mutants() { jepsen/mutants.sh ${ONLY:-}; }
 
-# Checks that the `make dist` binary is self-contained, and works with etcdctl and kubectl, in a cluster, and across
-# kills.
+# Checks that the `make dist` binary is self-contained, and works with etcdctl and kubectl, in a cluster, across
+# kills, and under hostile requests.
 part_dist() {
   make --no-print-directory dist
   if ldd target/dist/holdfast | grep -E 'rocksdb|stdc\+\+'; then return 1; fi
-  HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test server --test processes -- etcdctl_ kubectl:: kill_loop::
+  HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test server --test processes -- etcdctl_ kubectl:: kill_loop:: \
+    panics:: amplification:: deadlines:: unreadable:: expensive_requests:: resource_exhaustion::
 }
 
 # Installs the .deb, runs the image under containerd, and has Prometheus monitor a cluster of both.

@@ -251,3 +251,22 @@ fn meta<R: AsyncRuntime>(stored: &SnapshotMeta) -> SnapshotMetaOf<Types<R>> {
         last_membership: raft_stored_membership(&stored.membership),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_a_repeated_index_or_a_lower_term_is_never_applied() {
+        let follows = |term, index| {
+            let entry = Entry {
+                id: LogId { term, index },
+                payload: Payload::Blank,
+            };
+            let check = || assert_continues(Some(LogId { term: 2, index: 5 }), &[entry]);
+            std::panic::catch_unwind(std::panic::AssertUnwindSafe(check)).is_ok()
+        };
+        assert!(follows(2, 6) && follows(3, 6));
+        assert!(!follows(2, 7) && !follows(2, 5) && !follows(1, 6));
+    }
+}
