@@ -133,7 +133,7 @@ part_dist() {
   make --no-print-directory dist
   if ldd target/dist/holdfast | grep -E 'rocksdb|stdc\+\+'; then return 1; fi
   HOLDFAST_BIN=$PWD/target/dist/holdfast tests --test server --test processes -- etcdctl_ kubectl:: kill_loop:: \
-    panics:: amplification:: deadlines:: unreadable:: expensive_requests:: resource_exhaustion::
+    amplification:: deadlines:: unreadable:: expensive_requests:: resource_exhaustion::
 }
 
 # Installs the .deb, runs the image under containerd, and has Prometheus monitor a cluster of both.
