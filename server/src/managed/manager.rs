@@ -166,7 +166,13 @@ impl Manager {
 
     /// Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
+        let (node, id) = (&self.member.node, self.member.own.id);
+        let mut is_joining = !node.is_voter(id);
         loop {
+            if is_joining && node.is_voter(id) {
+                is_joining = false;
+                tracing::info!("caught up with the leader, and was promoted to a voting member");
+            }
             match self.reconcile().await {
                 Ok(()) => tokio::time::sleep(INTERVAL).await,
                 Err(failure) => {
@@ -188,13 +194,9 @@ impl Manager {
             return Ok(());
         }
         if status.is_learner {
-            // This fails until the member has caught up.
-            if status.applied_index >= status.committed_index
-                && membership::promote(&self.member, &self.context(), status.member_id)
-                    .await
-                    .is_ok()
-            {
-                tracing::info!("caught up with the leader, and was promoted to a voting member");
+            if status.applied_index >= status.committed_index {
+                // This fails until the leader agrees that the member has caught up.
+                let _ = membership::promote(&self.member, &self.context(), status.member_id).await;
             }
             return Ok(());
         }

@@ -210,7 +210,7 @@ impl ClusterApi {
             .map_err(|_| Failure::no_quorum())?;
         let peer = view.peers.iter().find(|peer| peer.id == own.id);
         Ok(json!(Progress {
-            is_learner: own.is_learner,
+            is_learner: !member.node.is_voter(own.id),
             matched_index: peer.map_or(0, |peer| peer.matched_index),
             leader_index: view.last_index,
         }))

@@ -475,6 +475,11 @@ impl Node {
         self.inner.core.is_learner()
     }
 
+    /// Returns whether a member has a vote. It gets it shortly after the member table lists it as a voter.
+    pub fn is_voter(&self, id: u64) -> bool {
+        self.voters().contains(&id)
+    }
+
     /// Returns the voters of the applied Raft configuration, which lags behind the member table.
     pub(crate) fn voters(&self) -> BTreeSet<u64> {
         self.inner.core.voters()
