@@ -14,7 +14,7 @@
   - {path: auth/enable, body: {}}
   - {path: auth/authenticate, body: {name: root, password: a}}
 - [{path: maintenance/alarm, body: {action: 1, memberID: 1, alarm: 1}}, *put, {path: maintenance/transfer-leadership, body: {targetID: 1}}]
-- - {peer: Vote, body: {vote: {term: 9, voted_for: 2}, last_log_id: &last {term: 9, index: 99}, is_transfer: true, is_pre_vote: false}}
+- - {peer: Vote, body: {vote: {term: 9, voted_for: 2}, last_log_id: &last {term: 9, index: 99}, transferred_from: {term: 8, voted_for: 3, committed: true}, is_pre_vote: false}}
   - {peer: Append, body: {vote: &vote {term: 9, voted_for: 2, committed: true}, prev_log_id: *last, entries: [{id: {term: 9, index: 100}, membership: {voters: [{ids: [2]}], members: [2]}}], leader_commit: *last}}
   - {peer: TransferLeader, body: {vote: *vote, transferee: 2, last_log_id: *last}}
   - {peer: Snapshot, body: {begin: {vote: *vote, manifest: AQ==, terms: [*last]}}}

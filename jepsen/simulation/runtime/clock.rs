@@ -74,6 +74,14 @@ impl openraft_rt::Instant for SimInstant {
     fn now() -> SimInstant {
         Shared::current_time()
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<SimInstant> {
+        self.0.checked_add(nanos(duration)).map(SimInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<SimInstant> {
+        self.0.checked_sub(nanos(duration)).map(SimInstant)
+    }
 }
 
 /// A future that completes when the virtual clock reaches its deadline.

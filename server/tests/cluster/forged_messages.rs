@@ -233,7 +233,7 @@ impl Forger {
                 VoteRequest {
                     vote: self.maybe(Self::vote),
                     last_log_id: self.maybe(Self::id),
-                    is_transfer: self.rng.random(),
+                    transferred_from: self.maybe(Self::vote),
                     is_pre_vote: self.rng.random(),
                 }
             ),

@@ -16,7 +16,7 @@ use holdfast_proto::peer::{
 };
 use holdfast_state::wal::Wal;
 use openraft::AsyncRuntime;
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 use tokio::sync::mpsc;
 
 use super::proposer::MAX_OPEN_ENTRIES;
@@ -272,7 +272,7 @@ impl<R: AsyncRuntime> Peer for LocalPeer<R> {
         let responses = self.raft.stream_append(requests).map(move |result| {
             let result = result.map_err(interrupted)?;
             // A deposed leader does not count as leader contact.
-            if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+            if !matches!(result, Err(AppendError::HigherVote(_))) {
                 core.record_leader_contact();
             }
             ensure_running(&core)?;

@@ -118,13 +118,10 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let entries = match self.wal.entries(start..end, MAX_READ_BYTES) {
-            // Only replication reads here. A task that openraft has replaced or is closing may still request entries
-            // that have been purged or truncated. An error would stop this member, whereas an empty result sends a
-            // heartbeat.
-            Err(holdfast_state::wal::WalError::Unavailable { .. }) => Vec::new(),
-            entries => entries.map_err(read_error)?,
-        };
+        let entries = self
+            .wal
+            .entries(start..end, MAX_READ_BYTES)
+            .map_err(read_error)?;
         Ok(entries.into_iter().map(raft_entry).collect())
     }
 }

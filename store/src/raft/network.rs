@@ -10,10 +10,11 @@ use futures_util::{Stream, StreamExt as _, stream};
 use holdfast_state::Reader;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::impls::EmptyNode;
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{AsyncRuntime, OptionalSend};
@@ -57,13 +58,14 @@ pub(super) struct Peer {
     to: u64,
     /// The link for streams, created when the first one is opened.
     stream_link: Option<Arc<dyn PeerLink>>,
+    is_for_heartbeats: bool,
     snapshot_backoff: Duration,
 }
 
 impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for NetworkFactory {
     type Network = Peer;
 
-    async fn new_client(&mut self, target: u64, _: &openraft::impls::EmptyNode) -> Peer {
+    async fn new_client(&mut self, target: u64, _: &EmptyNode) -> Peer {
         Peer {
             transport: self.transport.clone(),
             peer_progress: self.peer_progress.clone(),
@@ -71,7 +73,15 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for NetworkFactory {
             connectivity: self.connectivity.clone(),
             to: target,
             stream_link: None,
+            is_for_heartbeats: false,
             snapshot_backoff: INITIAL_SNAPSHOT_BACKOFF,
+        }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> Peer {
+        Peer {
+            is_for_heartbeats: true,
+            ..RaftNetworkFactory::<Types<R>>::new_client(self, target, node).await
         }
     }
 }
@@ -116,7 +126,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         &mut self,
         _: AppendEntriesRequest<Types<R>>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
+    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
         Err(Unreachable::from_string("only streamed appends are supported".to_owned()).into())
     }
 
@@ -127,7 +137,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>,
+            BoxStream<'s, Result<AppendResult<Types<R>>, RPCError<Types<R>>>>,
             RPCError<Types<R>>,
         >,
     >
@@ -137,9 +147,13 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         let peer_client = self.stream_link().clone();
         let (peer_progress, to) = (self.peer_progress.clone(), self.to);
         let connectivity = self.connectivity.clone();
+        // openraft sends the next heartbeat only when the previous one has ended.
+        let (open_timeout, idle_timeout) = match self.is_for_heartbeats {
+            true => (option.hard_ttl(), option.hard_ttl()),
+            false => (option.hard_ttl().max(MIN_RPC_TIMEOUT), STREAM_IDLE_TIMEOUT),
+        };
         Box::pin(async move {
             if connectivity.is_paused() {
-                R::sleep(RETRY_DELAY).await;
                 return Err(
                     Unreachable::from_string("this leader is stepping down".to_owned()).into(),
                 );
@@ -158,16 +172,12 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                 wire::append_request(request)
             });
             let opened = peer_client.append(Box::pin(requests));
-            let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
             // Without the box, Rust 1.91 cannot prove that this future is `Send`.
-            let opened: BoxFuture<'_, _> = Box::pin(R::timeout(timeout, opened));
+            let opened: BoxFuture<'_, _> = Box::pin(R::timeout(open_timeout, opened));
             let responses = match opened.await.map_err(|_| timed_out())? {
                 Ok(responses) => responses,
                 Err(error) => {
                     connectivity.replication_failed(to);
-                    // openraft backs off only before sending a request, and a stream that failed to open never pulls
-                    // one.
-                    R::sleep(RETRY_DELAY).await;
                     return Err(peer_error(error));
                 }
             };
@@ -176,7 +186,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                 let (leader, connectivity) = (leader.clone(), connectivity.clone());
                 async move {
                     loop {
-                        let response = R::timeout(STREAM_IDLE_TIMEOUT, responses.next()).await;
+                        let response = R::timeout(idle_timeout, responses.next()).await;
                         // No response can arrive before the first request is sent.
                         let recipient = leader.get().copied().unwrap_or_default();
                         let result = match response {
@@ -194,12 +204,13 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                         };
                         let result = match result {
                             // openraft relies on acknowledged entries, so it must not see a conflict at one of them.
-                            Ok(Err(StreamAppendError::Conflict(missing)))
-                                if peer_progress.has_acknowledged(
-                                    to,
-                                    recipient.term,
-                                    missing.index,
-                                ) =>
+                            Ok(Err(AppendError::Conflict {
+                                log_id: missing, ..
+                            })) if peer_progress.has_acknowledged(
+                                to,
+                                recipient.term,
+                                missing.index,
+                            ) =>
                             {
                                 Err(rpc_error(LostEntry {
                                     member: to,

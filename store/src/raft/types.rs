@@ -8,7 +8,7 @@ use bytes::Bytes;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, Vote as OpenraftVote};
 use openraft::vote::RaftLeaderId;
-use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftTypeConfig};
+use openraft::{AsyncRuntime, ChangeMembers, EntryPayload, OptionalSend, RaftTypeConfig};
 
 use super::proposer::Responder;
 
@@ -58,7 +58,9 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     // At most one leader in a term; openraft's default allows more.
     type LeaderId = LeaderId<u64, u64>;
     type Vote = OpenraftVote<Self::LeaderId>;
-    type Payload = EntryPayload<Commands, u64, EmptyNode>;
+    type Membership = RaftMembership;
+    type MembershipEdit = ChangeMembers<u64, EmptyNode>;
+    type Payload = EntryPayload<Commands, RaftMembership>;
     type Entry = openraft::Entry<Leader, Self::Payload>;
     type AsyncRuntime = R;
     type Responder<T>
@@ -92,11 +94,11 @@ impl fmt::Display for Commands {
 }
 
 /// openraft's entry.
-pub(super) type RaftEntry = openraft::Entry<Leader, EntryPayload<Commands, u64, EmptyNode>>;
+pub(super) type RaftEntry = openraft::Entry<Leader, EntryPayload<Commands, RaftMembership>>;
 /// openraft's log ID.
 pub(super) type RaftLogId = openraft::LogId<Leader>;
 /// openraft's membership, with the log ID of the entry that set it.
-pub(super) type RaftStoredMembership = openraft::StoredMembership<Leader, u64, EmptyNode>;
+pub(super) type RaftStoredMembership = openraft::StoredMembership<Leader, RaftMembership>;
 pub(super) type RaftMembership = openraft::Membership<u64, EmptyNode>;
 /// openraft's vote.
 pub(super) type RaftVote = OpenraftVote<LeaderId<u64, u64>>;

@@ -11,7 +11,7 @@ use holdfast_proto::peer::{
     VoteRequest, VoteResponse,
 };
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult,
+    AppendEntriesRequest, AppendError, AppendResult as RaftAppendResult,
     TransferLeaderRequest as RaftTransfer, VoteRequest as RaftVoteRequest,
     VoteResponse as RaftVoteResponse,
 };
@@ -243,14 +243,14 @@ pub(super) fn raft_append_request<R: AsyncRuntime>(
 }
 
 pub(super) fn append_response<R: AsyncRuntime>(
-    result: &StreamAppendResult<Types<R>>,
+    result: &RaftAppendResult<Types<R>>,
 ) -> AppendResponse {
     let result = match result {
         Ok(last_log_id) => AppendResult::Matched(Matched {
             last_log_id: last_log_id.as_ref().map(log_id),
         }),
-        Err(StreamAppendError::Conflict(id)) => AppendResult::Conflict(log_id(id)),
-        Err(StreamAppendError::HigherVote(higher)) => AppendResult::HigherVote(vote(higher)),
+        Err(AppendError::Conflict { log_id: id, .. }) => AppendResult::Conflict(log_id(id)),
+        Err(AppendError::HigherVote(higher)) => AppendResult::HigherVote(vote(higher)),
     };
     AppendResponse {
         result: Some(result),
@@ -260,12 +260,15 @@ pub(super) fn append_response<R: AsyncRuntime>(
 pub(super) fn append_result<R: AsyncRuntime>(
     response: AppendResponse,
     recipient: Recipient,
-) -> Result<StreamAppendResult<Types<R>>, InvalidMessage> {
+) -> Result<RaftAppendResult<Types<R>>, InvalidMessage> {
     Ok(
         match response.result.ok_or(InvalidMessage("without a result"))? {
             AppendResult::Matched(matched) => Ok(raft_log_ids(matched.last_log_id)?),
-            AppendResult::Conflict(id) => Err(StreamAppendError::Conflict(raft_log_id(id)?)),
-            AppendResult::HigherVote(higher) => Err(StreamAppendError::HigherVote(validate_vote(
+            AppendResult::Conflict(id) => Err(AppendError::Conflict {
+                log_id: raft_log_id(id)?,
+                hint: None,
+            }),
+            AppendResult::HigherVote(higher) => Err(AppendError::HigherVote(validate_vote(
                 Some(higher),
                 recipient,
             )?)),
@@ -280,7 +283,7 @@ pub(super) fn vote_request<R: AsyncRuntime>(
     VoteRequest {
         vote: Some(vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id),
-        is_transfer: request.leadership_transfer,
+        transferred_from: request.leadership_transfer_from.as_ref().map(vote),
         is_pre_vote,
     }
 }
@@ -289,10 +292,13 @@ pub(super) fn raft_vote_request<R: AsyncRuntime>(
     request: VoteRequest,
     recipient: Recipient,
 ) -> Result<RaftVoteRequest<Types<R>>, InvalidMessage> {
+    let transferred_from = request
+        .transferred_from
+        .map(|vote| validate_vote(Some(vote), recipient));
     Ok(RaftVoteRequest {
         vote: validate_request_vote(request.vote, recipient)?,
         last_log_id: raft_log_ids(request.last_log_id)?,
-        leadership_transfer: request.is_transfer,
+        leadership_transfer_from: transferred_from.transpose()?,
     })
 }
 
