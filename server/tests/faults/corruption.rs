@@ -417,13 +417,13 @@ async fn unusable_data_dir_is_rejected_with_a_one_line_reason() {
 
     let identity = data.join("member/identity.json");
     let text = fs::read_to_string(&identity).unwrap();
-    let newer = text.replace("\"format\": 1", "\"format\": 9");
+    let newer = text.replace("\"format\": 3", "\"format\": 9");
     assert_ne!(newer, text);
     fs::write(&identity, newer).unwrap();
     assert_contains_all(
         &startup_error(&data),
         &[&format!(
-            "{} was written by a newer Holdfast (format 9, this version supports 2); start it with that version",
+            "{} was written by a newer Holdfast (format 9, this version supports 3); start it with that version",
             identity.display()
         )],
     );

@@ -72,8 +72,7 @@ pub fn restore(
         }
         None => 0,
     };
-    identity.cluster_id =
-        ids::restored_cluster_id(&member_ids, &digest, raised_by, summary.is_auth_enabled);
+    identity.cluster_id = ids::restored_cluster_id(&member_ids, &digest, raised_by);
     let dir = RestoreDir::begin(&config.data_dir, config.wal_dir.as_deref(), identity)?;
     let is_single_member = members.len() == 1;
     let bootstrap_mode = InitialState {

@@ -36,14 +36,9 @@ pub fn recovered_cluster_id(previous: u64, member: u64, unix_nanos: u128) -> u64
 }
 
 /// Returns the ID of a cluster that is restored from a snapshot. With several members, the ID depends on the snapshot's
-/// digest, the revision bump and the auth setting, because all members must start with the same data. Otherwise, a
+/// digest and the revision bump, because all members must start with the same data. Otherwise, a
 /// member of the old cluster that returns with its data directory, URLs and token would be accepted into this one.
-pub fn restored_cluster_id(
-    members: &[u64],
-    digest: &[u8],
-    raised_by: i64,
-    is_auth_enabled: bool,
-) -> u64 {
+pub fn restored_cluster_id(members: &[u64], digest: &[u8], raised_by: i64) -> u64 {
     let base_id = cluster_id(members);
     if members.len() < 2 {
         return base_id;
@@ -52,14 +47,7 @@ pub fn restored_cluster_id(
     hash.update(b"restored");
     hash.update(base_id.to_be_bytes());
     hash.update(digest);
-    // Without these inputs, the ID matches that of older versions, which may be restoring other members.
-    if raised_by > 0 {
-        hash.update(raised_by.to_be_bytes());
-    }
-    // Older versions restored such a file with auth disabled, and those members would authorize writes differently.
-    if is_auth_enabled {
-        hash.update(b"rights");
-    }
+    hash.update(raised_by.to_be_bytes());
     truncate(hash).max(1)
 }
 
@@ -119,13 +107,11 @@ mod tests {
             added_member_id(&urls, "a", 1),
             added_member_id(&urls, "a", 2)
         );
-        let restored = restored_cluster_id(&[1], b"a", 0, true);
+        let restored = restored_cluster_id(&[1], b"a", 0);
         assert_eq!(restored, cluster_id(&[1]));
-        let restored = restored_cluster_id(&[1, 2], b"a", 0, false);
-        assert_eq!(restored, 0x3b45_d108_b501_6d45, "as in all versions");
-        assert_ne!(restored, restored_cluster_id(&[1, 2], b"b", 0, false));
-        assert_ne!(restored, restored_cluster_id(&[1, 2], b"a", 1, false));
-        assert_ne!(restored, restored_cluster_id(&[1, 2], b"a", 0, true));
+        let restored = restored_cluster_id(&[1, 2], b"a", 0);
+        assert_ne!(restored, restored_cluster_id(&[1, 2], b"b", 0));
+        assert_ne!(restored, restored_cluster_id(&[1, 2], b"a", 1));
         let recovered = recovered_cluster_id(1, 2, 3);
         for other in [(7, 2, 3), (1, 7, 3), (1, 2, 7)] {
             assert_ne!(recovered_cluster_id(other.0, other.1, other.2), recovered);

@@ -463,7 +463,7 @@ fn start_node(
         handshaker: peers.handshaker,
         on_quarantine: storage.quarantine(),
         on_members: Box::new(move |members| {
-            // The table of an old cluster is empty, in which case the configured initial members apply.
+            // Until the table is bootstrapped, the configured initial members apply.
             if !members.is_empty() {
                 peer_progress.record_urls(members.iter(), member_id);
                 peers.addresses.set(members.list(), members.removed());

@@ -1,13 +1,9 @@
 //! The storage of a member: a data directory, or memory.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::sync::Arc;
 
-use holdfast_state::StoreError;
-use holdfast_state::engine::rocks::RocksEngine;
 use holdfast_state::fs::{MemoryFs, RealFs, WalFs};
-use holdfast_state::types::feature_level;
 
 use super::{Config, StartError};
 use crate::storage::data_dir::{BootIds, DataDir, Identity};
@@ -46,7 +42,6 @@ impl MemberStorage {
         if config.is_in_memory {
             return Ok(Self::in_memory(bootstrap()?));
         }
-        check_feature_level(&config.data_dir)?;
         let dir = DataDir::open(
             &config.data_dir,
             config.wal_dir.as_deref(),
@@ -107,24 +102,5 @@ impl MemberStorage {
             Some(dir) => Box::new(dir.quarantine()),
             None => Box::new(|_: &str| {}),
         }
-    }
-}
-
-/// Rejects a database of an unsupported feature level before anything in the data directory is modified.
-///
-/// All other errors are left to the regular open, which has the lock and reports them in detail.
-fn check_feature_level(data_dir: &Path) -> Result<(), StartError> {
-    let Ok(database) = data_dir::existing_database(data_dir) else {
-        return Ok(());
-    };
-    let checked = RocksEngine::open_read_only(&database).and_then(|engine| {
-        holdfast_state::check_feature_level(&engine, feature_level::max_supported())
-    });
-    match checked {
-        Err(source @ StoreError::OlderFeatureLevel { .. }) => Err(StartError::Store {
-            dir: database.display().to_string(),
-            source,
-        }),
-        _ => Ok(()),
     }
 }

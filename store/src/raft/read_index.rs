@@ -15,7 +15,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_proto::peer::{HandshakeRequest, ReadIndexRequest, TermRequest};
+use holdfast_proto::peer::{ReadIndexRequest, TermRequest};
 use holdfast_state::mutant;
 use holdfast_state::wal::Wal;
 use openraft::{AsyncRuntime, RaftState, ServerState};
@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{Core, RaftOf, Types};
-use crate::transport::{Peer, PeerError, Transport};
+use crate::transport::{PeerError, Transport};
 use crate::types::NodeError;
 
 /// The maximum delay before a round is retried during a leader change.
@@ -199,14 +199,14 @@ impl<R: AsyncRuntime> ReadIndex<R> {
             // Detached, because cancelling the slower requests would reset their streams, which HTTP/2 servers treat
             // as an attack. A request ends with its connection at the latest.
             drop(R::spawn(async move {
-                let _ = sender.send((voter, request_term(&*peer).await));
+                let _ = sender.send((voter, peer.term(TermRequest {}).await));
                 drop(permit);
             }));
         }
         drop(sender);
         while !leadership.is_quorum(&confirmed) {
-            let (voter, term) = responses.recv().await.ok_or(NodeError::Timeout)?;
-            if term == Ok(leadership.term) {
+            let (voter, response) = responses.recv().await.ok_or(NodeError::Timeout)?;
+            if response.is_ok_and(|response| response.term == leadership.term) {
                 confirmed.insert(voter);
             }
         }
@@ -218,17 +218,6 @@ impl<R: AsyncRuntime> ReadIndex<R> {
         let new = || Arc::new(Semaphore::new(MAX_REQUESTS_PER_PEER));
         let permits = permits.entry(peer).or_insert_with(new);
         permits.clone().try_acquire_owned().ok()
-    }
-}
-
-async fn request_term(peer: &dyn Peer) -> Result<u64, PeerError> {
-    match peer.term(TermRequest {}).await {
-        // An older version does not have this RPC, but reports its term in the handshake.
-        Err(PeerError::Rejected(_)) => {
-            let response = peer.hello(HandshakeRequest::default()).await?;
-            Ok(response.progress.map_or(0, |progress| progress.term))
-        }
-        response => response.map(|response| response.term),
     }
 }
 

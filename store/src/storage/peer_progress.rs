@@ -50,11 +50,10 @@ struct ProgressRecord {
     term: u64,
     /// The latest entry that it acknowledged: the leader's term, the entry's term, and its index.
     acknowledged: (u64, u64, u64),
-    /// Its latest known boot counter, and the highest feature level that it supported then. This is not persisted,
-    /// because versions that predate feature levels reject unknown fields.
+    /// Its latest known boot counter, and the highest feature level that it supported then. This is not persisted.
     #[serde(skip)]
     level: (u64, u32),
-    /// Its last known peer URLs. Older versions ignore them, so the checksum must not cover them.
+    /// Its last known peer URLs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     urls: Vec<String>,
 }
@@ -98,9 +97,7 @@ struct ProgressFile {
 }
 
 fn compute_checksum(members: &BTreeMap<String, ProgressRecord>) -> io::Result<String> {
-    let mut members = members.clone();
-    members.values_mut().for_each(|record| record.urls.clear());
-    let text = serde_json::to_vec(&members)?;
+    let text = serde_json::to_vec(members)?;
     Ok(format!("{:08x}", crc32c::crc32c(&text)))
 }
 

@@ -15,6 +15,7 @@
 use std::sync::{Arc, Weak};
 
 use holdfast_proto::peer::{HandshakeRequest, HandshakeResponse, LogId, PeerProgress};
+use holdfast_state::types::feature_level::OLDEST;
 
 use super::authorization::MembershipStatus;
 use super::{Inbound, PeerError};
@@ -47,12 +48,13 @@ pub trait LocalMember: Send + Sync + 'static {
     fn check_feature_level(&self, feature_level: u32) -> Result<(), String>;
 }
 
-/// Returns an error message if the cluster's feature level is above `newest`, the highest that this version supports.
+/// Returns an error message unless this version, whose highest level is `newest`, supports the cluster's feature level.
 pub(crate) fn unsupported_feature_level(cluster: u32, newest: u32) -> Option<String> {
-    (cluster > newest).then(|| {
+    // A peer that has not started yet reports 0.
+    (cluster != 0 && !(OLDEST..=newest).contains(&cluster)).then(|| {
         format!(
             "the cluster has feature level {cluster}, but this version of Holdfast ({HOLDFAST_VERSION}) supports only \
-             up to {newest}; start the version that the other members run"
+             {OLDEST} up to {newest}; start the version that the other members run"
         )
     })
 }
@@ -247,10 +249,11 @@ mod tests {
             None,
             "the peer reports no feature level"
         );
-        assert_eq!(unsupported_feature_level(5, 5), None);
-        let message = unsupported_feature_level(6, 5).unwrap();
+        assert_eq!(unsupported_feature_level(15, 15), None);
+        assert!(unsupported_feature_level(OLDEST - 1, 15).is_some());
+        let message = unsupported_feature_level(16, 15).unwrap();
         assert!(
-            message.contains("level 6") && message.contains("up to 5; start"),
+            message.contains("level 16") && message.contains("up to 15; start"),
             "{message}"
         );
     }

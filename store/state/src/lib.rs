@@ -43,9 +43,7 @@ pub mod snapshot;
 pub mod types;
 pub mod wal;
 
-pub use apply::{
-    ApplyResult, BATCH_FORMAT, Options, StateMachine, check_feature_level, member_changes,
-};
+pub use apply::{ApplyResult, BATCH_FORMAT, Options, StateMachine, member_changes};
 pub use auth::{Auth, TokenChange};
 pub use cluster::alarms::Alarms;
 pub use cluster::members::Members;

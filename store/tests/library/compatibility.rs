@@ -4,14 +4,9 @@
 //! directory that was restored from the snapshot and never started.
 
 use std::collections::BTreeMap;
-use std::error::Error as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
-use holdfast_state::engine::{Batch, StateEngine as _};
-use holdfast_state::schema::{self, ColumnFamily};
-use holdfast_store::internal::storage::data_dir::existing_database;
 use holdfast_store::{Keys, Revision, Store};
 use tempfile::TempDir;
 
@@ -49,22 +44,6 @@ async fn assert_has_fixture_data(store: &Store) {
     store.put("color", "blue").await.unwrap();
 }
 
-fn set_feature_level(data_dir: &Path, level: u32) {
-    let engine = RocksEngine::open(
-        &existing_database(data_dir).unwrap(),
-        &RocksOptions::default(),
-    )
-    .unwrap();
-    let mut batch = Batch::default();
-    batch.put(
-        ColumnFamily::Meta,
-        |out| out.extend_from_slice(schema::META_FORMAT),
-        |out| schema::put_feature_level(out, level),
-    );
-    engine.write(&batch).unwrap();
-    engine.flush().unwrap();
-}
-
 /// Returns the checksum of every file below a directory.
 fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
     let mut files = BTreeMap::new();
@@ -81,39 +60,30 @@ fn checksums(directory: &Path) -> BTreeMap<PathBuf, u32> {
 }
 
 #[tokio::test]
-async fn data_directories_and_snapshots_of_level_8_open() {
+async fn a_snapshot_of_an_earlier_version_is_restored() {
     let fixtures = unpack();
-    let builder = |name| Store::builder().data_dir(fixtures.path().join(name));
-    builder("new")
+    let builder = Store::builder().data_dir(fixtures.path().join("new"));
+    let builder = builder
         .restore(fixtures.path().join("backup.snapshot"))
         .await
-        .map(drop)
         .unwrap();
-    for name in ["data", "restored", "new"] {
-        for _restart in 0..2 {
-            assert_has_fixture_data(&builder(name).start().await.unwrap()).await;
-        }
+    for _restart in 0..2 {
+        assert_has_fixture_data(&builder.clone().start().await.unwrap()).await;
     }
 }
 
 #[tokio::test]
-async fn level_7_opens_and_older_levels_are_rejected_untouched() {
+async fn a_data_directory_of_an_earlier_version_is_rejected_untouched() {
     let fixtures = unpack();
-    let data_dir = fixtures.path().join("data");
-    set_feature_level(&data_dir, 6);
-    let before = checksums(&data_dir);
-    let error = Store::builder()
-        .data_dir(&data_dir)
-        .start()
-        .await
-        .unwrap_err();
-    let cause = error.source().unwrap().to_string();
-    assert!(
-        cause.contains("feature level 6") && cause.contains("snapshot"),
-        "{cause}"
-    );
-    assert_eq!(checksums(&data_dir), before);
-
-    set_feature_level(&data_dir, 7);
-    assert_has_fixture_data(&Store::builder().data_dir(&data_dir).start().await.unwrap()).await;
+    for name in ["data", "restored"] {
+        let data_dir = fixtures.path().join(name);
+        let before = checksums(&data_dir);
+        let error = Store::builder()
+            .data_dir(&data_dir)
+            .start()
+            .await
+            .unwrap_err();
+        assert!(error.to_string().contains("save a snapshot"), "{error}");
+        assert_eq!(checksums(&data_dir), before);
+    }
 }

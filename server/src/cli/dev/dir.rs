@@ -24,9 +24,6 @@ pub(super) struct Topology {
     pub(super) tls: bool,
     #[serde(default)]
     pub(super) etcd_only: bool,
-    /// Whether peers use TLS with a separate CA. False only for clusters created by an earlier version.
-    #[serde(default)]
-    pub(super) peer_ca: bool,
 }
 
 impl Topology {
@@ -36,7 +33,6 @@ impl Topology {
             base_port: args.base_port.unwrap_or(2379),
             tls: args.tls.unwrap_or(false),
             etcd_only: args.etcd_only.unwrap_or(false),
-            peer_ca: true,
         }
     }
 
@@ -137,7 +133,6 @@ impl DevDir {
             base_port: args.base_port.unwrap_or(stored.base_port),
             tls: args.tls.unwrap_or(stored.tls),
             etcd_only: args.etcd_only.unwrap_or(stored.etcd_only),
-            peer_ca: stored.peer_ca,
         };
         if has_nodes && !args.fresh && topology != stored {
             let Topology {
@@ -307,7 +302,6 @@ mod tests {
             base_port: 2379,
             tls: false,
             etcd_only: false,
-            peer_ca: true,
         };
         assert_eq!(topology.ports(0), [2379, 2380, 2381, 2382]);
         assert_eq!(topology.ports(2), [2399, 2400, 2401, 2402]);

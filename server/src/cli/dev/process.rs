@@ -42,8 +42,8 @@ pub(super) struct Process {
     api: String,
     /// Whether clients connect with TLS.
     has_tls: bool,
-    /// The peer certificate directory, if peers use TLS.
-    peer_certificates: Option<PathBuf>,
+    /// The peer certificate directory.
+    peer_certificates: PathBuf,
     /// Whether the node serves the Kubernetes API.
     has_api: bool,
     /// The certificate directory that all nodes share.
@@ -79,11 +79,7 @@ impl Process {
             peer_listen: ([127, 0, 0, 1], peer_listen).into(),
             api: format!("127.0.0.1:{api}"),
             has_tls: dir.topology().tls,
-            peer_certificates: if dir.topology().peer_ca {
-                Some(dir.peer_certificates())
-            } else {
-                dir.topology().tls.then(|| dir.certificates())
-            },
+            peer_certificates: dir.peer_certificates(),
             has_api: !dir.topology().etcd_only,
             certificates: dir.certificates(),
             data_dir: dir.data_dir(name),
@@ -124,7 +120,7 @@ impl Process {
     }
 
     fn peer_url(&self) -> String {
-        url(self.peer_certificates.is_some(), &self.peer)
+        url(true, &self.peer)
     }
 
     pub(super) fn client_url(&self) -> String {
@@ -152,17 +148,13 @@ impl Process {
         let client_certificates = self.has_tls.then_some(&self.certificates);
         for (prefix, dir) in [
             ("", client_certificates),
-            ("peer-", self.peer_certificates.as_ref()),
+            ("peer-", Some(&self.peer_certificates)),
         ] {
             let Some(dir) = dir else { continue };
             for (flag, file) in TLS_FILES {
                 command.arg(format!("--{prefix}{flag}")).arg(dir.join(file));
             }
             command.arg(format!("--{prefix}client-cert-auth"));
-        }
-        if self.peer_certificates.is_none() {
-            // The members' plaintext URLs are stored in their data and cannot change. Each node logs a warning.
-            command.arg("--insecure-peers");
         }
         if self.has_api {
             command
@@ -177,10 +169,7 @@ impl Process {
             .args(["--advertise-client-urls", &client])
             .args([
                 "--listen-peer-urls",
-                &url(
-                    self.peer_certificates.is_some(),
-                    &self.peer_listen.to_string(),
-                ),
+                &url(true, &self.peer_listen.to_string()),
             ])
             .args(["--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", initial_cluster])

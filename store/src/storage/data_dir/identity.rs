@@ -1,5 +1,6 @@
 //! The identity file, which records the member and cluster that a data directory belongs to.
 
+use std::cmp::Ordering;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{DataDirError, FIRST_FORMAT, FORMAT, Identity, io_error, sync_dir};
+use super::{DataDirError, FORMAT, Identity, io_error, sync_dir};
 use crate::storage::disk_monitor;
 
 /// `identity.json`. IDs are hexadecimal, as etcd prints them. Any format change increments [`FORMAT`], so an unknown
@@ -21,50 +22,24 @@ pub(super) struct IdentityFile {
     pub(super) boot: u64,
     pub(super) wal_dir: PathBuf,
     /// Whether a WAL has been created. If it is missing afterwards, it was lost.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_log: bool,
     /// The cluster ID in the WAL segments, if a recovery has since assigned a new one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) log_cluster_id: Option<String>,
     /// Whether a recovery is in progress. No node can start until it finishes.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_recovering: bool,
-    /// The checksum of the other fields. Early versions wrote none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) checksum: Option<String>,
+    /// The checksum of the other fields.
+    pub(super) checksum: String,
 }
 
 impl IdentityFile {
     /// Computes the checksum of all other fields.
     pub(super) fn sum(&self) -> Result<String, serde_json::Error> {
-        let fields = serde_json::to_vec(&(
-            self.format,
-            &self.cluster_id,
-            &self.member_id,
-            self.boot,
-            &self.wal_dir,
-        ))?;
-        // Unset fields contribute nothing, so files that predate them keep their checksum.
-        let has_log = if self.has_log { "has_log" } else { "" };
-        let recovering = if self.is_recovering {
-            "is_recovering"
-        } else {
-            ""
-        };
-        let log_cluster = self.log_cluster_id.as_deref().unwrap_or_default();
-        let later = [has_log, recovering, log_cluster].concat();
-        let fields = [&*fields, later.as_bytes()].concat();
+        let checksum = String::new();
+        let fields = serde_json::to_vec(&Self {
+            checksum,
+            ..self.clone()
+        })?;
         Ok(format!("{:08x}", crc32c::crc32c(&fields)))
-    }
-
-    /// Returns the format to write. The newer one is used only when older versions must not start, since they reject
-    /// it.
-    pub(super) fn format(log_cluster_id: Option<&String>) -> u32 {
-        if log_cluster_id.is_some() {
-            FORMAT
-        } else {
-            FIRST_FORMAT
-        }
     }
 }
 
@@ -82,17 +57,17 @@ pub(super) fn read_identity(path: &Path) -> Result<Option<IdentityFile>, DataDir
         path: path.to_owned(),
         reason: error.to_string(),
     };
-    // Check the format first: a newer one may have different fields.
+    // Check the format first: another one may have different fields.
     let Format { format } = serde_json::from_slice(&text).map_err(corrupt)?;
-    if format > u64::from(FORMAT) {
-        return Err(DataDirError::NewerFormat {
-            path: path.to_owned(),
-            found: format,
-        });
+    let (found, file) = (format, path.to_owned());
+    match found.cmp(&FORMAT.into()) {
+        Ordering::Greater => return Err(DataDirError::NewerFormat { path: file, found }),
+        Ordering::Less => return Err(DataDirError::OlderFormat { path: file, found }),
+        Ordering::Equal => {}
     }
     let stored: IdentityFile = serde_json::from_slice(&text).map_err(corrupt)?;
     let sum = stored.sum().map_err(corrupt)?;
-    if stored.checksum.as_ref().is_some_and(|found| *found != sum) {
+    if stored.checksum != sum {
         return Err(DataDirError::Corrupt {
             path: path.to_owned(),
             reason: "its checksum does not match".to_owned(),
@@ -131,7 +106,7 @@ fn id(path: &Path, text: &str) -> Result<u64, DataDirError> {
 pub(super) fn write_identity(member: &Path, stored: &IdentityFile) -> io::Result<()> {
     let temporary = member.join("identity.json.tmp");
     let stored = IdentityFile {
-        checksum: Some(stored.sum()?),
+        checksum: stored.sum()?,
         ..stored.clone()
     };
     let mut text = serde_json::to_vec_pretty(&stored)?;

@@ -45,11 +45,8 @@ const RESTORING: &str = "restoring";
 /// Contains the reason why the member is quarantined. No node can start while this file exists.
 const QUARANTINED: &str = "quarantined";
 
-/// The newest supported directory format, which recovered directories use (see [`RecoveryDir`]).
-pub const FORMAT: u32 = 2;
-
-/// The format of all other directories.
-const FIRST_FORMAT: u32 = 1;
+/// The format of the directory. Lower ones belong to versions that were never released.
+const FORMAT: u32 = 3;
 
 /// The delay between the ten attempts to take the lock, which a probe may be holding briefly.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(10);
@@ -115,6 +112,14 @@ pub enum DataDirError {
     /// A newer version wrote the directory.
     #[error("{} was written by a newer Holdfast (format {found}, this version supports {FORMAT}); start it with that version", path.display())]
     NewerFormat {
+        /// The file.
+        path: PathBuf,
+        /// The format in the file.
+        found: u64,
+    },
+    /// A version that is no longer supported wrote the directory.
+    #[error("{} was written by an older Holdfast (format {found}, this version needs {FORMAT}), and is left as it is; save a snapshot or a backup with that version, and restore it with this one", path.display())]
+    OlderFormat {
         /// The file.
         path: PathBuf,
         /// The format in the file.
@@ -328,7 +333,7 @@ impl DataDir {
             .as_ref()
             .and_then(|found| found.log_cluster_id.clone());
         let stored = IdentityFile {
-            format: IdentityFile::format(log_cluster_id.as_ref()),
+            format: FORMAT,
             cluster_id: format!("{:x}", identity.cluster_id),
             member_id: format!("{:x}", identity.member_id),
             boot,
@@ -336,7 +341,7 @@ impl DataDir {
             has_log: found.as_ref().is_some_and(|found| found.has_log),
             log_cluster_id,
             is_recovering: false,
-            checksum: None,
+            checksum: String::new(),
         };
         let log_cluster_id = parse_log_cluster_id(&path, &stored)?;
         let boot_ids = history.add(&member, &wal, &lock)?;

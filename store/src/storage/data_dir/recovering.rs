@@ -8,7 +8,7 @@ use super::identity::{
     IdentityFile, parse_identity, parse_log_cluster_id, read_identity, write_identity_on_full_disk,
 };
 use super::{
-    DataDirError, FORMAT, Identity, QUARANTINED, contains_wal, existing_database, io_error, lock,
+    DataDirError, Identity, QUARANTINED, contains_wal, existing_database, io_error, lock,
     quarantined, reject_foreign, remove_if_exists, sync_dir, try_lock,
 };
 use crate::storage::peer_progress;
@@ -123,7 +123,6 @@ impl RecoveryDir {
     /// Durably assigns a new cluster ID. No node can start until [`RecoveryDir::finish`].
     pub fn begin(&mut self, cluster_id: u64) -> Result<(), DataDirError> {
         let stored = IdentityFile {
-            format: FORMAT,
             cluster_id: format!("{cluster_id:x}"),
             log_cluster_id: Some(format!("{:x}", self.log_cluster_id)),
             boot: self.stored.boot.saturating_add(1),

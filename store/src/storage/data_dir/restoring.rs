@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::identity::{IdentityFile, write_identity};
 use super::{
-    DataDirError, FIRST_FORMAT, Identity, RESTORING, create_private_dir, io_error, lock,
+    DataDirError, FORMAT, Identity, RESTORING, create_private_dir, io_error, lock,
     remove_if_exists, sync_dir, sync_parent,
 };
 
@@ -94,7 +94,7 @@ impl RestoreDir {
         sync_parent(&self.data_dir)?;
         sync_parent(&self.wal())?;
         let stored = IdentityFile {
-            format: FIRST_FORMAT,
+            format: FORMAT,
             cluster_id: format!("{:x}", self.identity.cluster_id),
             member_id: format!("{:x}", self.identity.member_id),
             boot: 0,
@@ -102,7 +102,7 @@ impl RestoreDir {
             has_log: true,
             log_cluster_id: None,
             is_recovering: false,
-            checksum: None,
+            checksum: String::new(),
         };
         let path = self.member.join("identity.json");
         write_identity(&self.member, &stored).map_err(|error| io_error(&path, error))?;

@@ -96,7 +96,7 @@ fn a_newer_format_is_rejected_even_with_unknown_content() {
     .unwrap();
     let error = open(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("newer Holdfast (format 7, this version supports 2)"),
+        error.contains("newer Holdfast (format 7, this version supports 3)"),
         "{error}"
     );
 }
@@ -109,7 +109,7 @@ fn a_corrupt_or_missing_identity_is_rejected() {
     for text in [
         "",
         "{",
-        r#"{"format":1,"cluster_id":"x","member_id":"1","boot":1,"wal_dir":"wal"}"#,
+        r#"{"format":3,"cluster_id":"x","member_id":"1","boot":1,"wal_dir":"wal"}"#,
     ] {
         fs::write(&path, text).unwrap();
         assert!(

@@ -559,34 +559,20 @@ fn retained_bytes(options: &Options) -> u64 {
     (options.value_budget_bytes / 4).max(MIN_BYTES) as u64
 }
 
-/// Returns the feature level of a database, or `None` if it has none yet. Fails unless this version supports the level.
-///
-/// It only reads, so it also works on an engine that is opened read-only.
-pub fn check_feature_level(
-    engine: &dyn StateEngine,
-    max_level: u32,
-) -> Result<Option<u32>, StoreError> {
-    match meta::feature_level(engine)? {
-        Some(found) if found > max_level => Err(StoreError::NewerFeatureLevel {
-            found,
-            known: max_level,
-        }),
-        Some(found) if found < feature_level::OLDEST => {
-            // A database that is new or was just restored has applied no command, so its level has had no effect.
-            let applied = meta::current(engine)?.map(|meta| meta.applied);
-            if applied.is_some_and(|id| id.index > 1) {
-                return Err(StoreError::OlderFeatureLevel { found });
-            }
-            Ok(None)
-        }
-        found => Ok(found),
-    }
-}
-
-/// Returns the feature level of a database, and initializes it in a new one.
+/// Returns the feature level of a database, and initializes it in a new one. Fails unless this version supports it.
 fn read_feature_level(engine: &dyn StateEngine, max_level: u32) -> Result<u32, StoreError> {
-    if let Some(level) = check_feature_level(engine, max_level)? {
-        return Ok(level);
+    match meta::feature_level(engine)? {
+        Some(found) if found > max_level => {
+            return Err(StoreError::NewerFeatureLevel {
+                found,
+                known: max_level,
+            });
+        }
+        Some(found) if found < feature_level::OLDEST => {
+            return Err(StoreError::OlderFeatureLevel { found });
+        }
+        Some(found) => return Ok(found),
+        None => {}
     }
     let mut batch = Batch::default();
     batch.put(
@@ -666,19 +652,18 @@ fn apply_commands(
     writer.feature_level = writer.feature_level.max(envelope.feature_level);
     writer.time_ms = envelope.leader_time_ms;
     results.reserve(envelope.commands.len());
-    let is_bounded = writer.feature_level >= feature_level::BOUNDED_COPIES;
     let mut copied = 0;
     for command in &envelope.commands {
         let origin = (command.member_id, command.boot_count);
         writer.budget = ResponseBudget::new(respond_to.is_none_or(|here| here == origin));
         writer.author.clone_from(&command.user);
-        while is_bounded && writer.author.len() > MAX_AUTHOR_BYTES {
+        while writer.author.len() > MAX_AUTHOR_BYTES {
             writer.author.pop();
         }
         let op = command.op.as_ref();
         let op = op.expect("unknown commands were rejected before");
         let (may_copy, before) = (copy_budget::may_copy(op), writer.batch.bytes());
-        let result = if is_bounded && may_copy && copied >= MAX_COPIED_BYTES {
+        let result = if may_copy && copied >= MAX_COPIED_BYTES {
             Err(RequestError::TooManyRequests)
         } else {
             apply_command(writer, id, caller_of(command), op)?

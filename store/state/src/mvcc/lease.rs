@@ -9,7 +9,6 @@ use super::writer::Writer;
 use crate::lease::LeaseChange;
 use crate::schema;
 use crate::schema::ColumnFamily;
-use crate::types::feature_level;
 use crate::types::lease_ttl::LeaseTtl;
 use crate::types::response::RequestError;
 
@@ -22,15 +21,10 @@ impl Writer<'_> {
     ) -> Result<LeaseGrantResponse, RequestError> {
         // A negative TTL would count as corruption at the next start.
         let (id, ttl) = (request.id, request.ttl.max(0));
-        let generation = if self.feature_level >= feature_level::LEASE_GENERATIONS {
-            index
-        } else {
-            0
-        };
         let lease_ttl = LeaseTtl {
             ttl,
             remaining: 0,
-            generation,
+            generation: index,
         };
         if !self.leases.grant(id, lease_ttl) {
             return Err(RequestError::LeaseExists(id));

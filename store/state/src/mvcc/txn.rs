@@ -18,7 +18,6 @@ use super::writer::{Writer, header};
 use crate::engine::Step;
 use crate::schema;
 use crate::types::error::StoreError;
-use crate::types::feature_level::BOUNDED_COPIES;
 use crate::types::record::{IndexEntry, Record, VersionMeta};
 use crate::types::response::RequestError;
 
@@ -65,8 +64,7 @@ impl Writer<'_> {
         if let Err(error) = self.check_path(&path) {
             return Ok(Err(error));
         }
-        if self.feature_level >= BOUNDED_COPIES && self.rewritten_bytes(&path) > MAX_REWRITTEN_BYTES
-        {
+        if self.rewritten_bytes(&path) > MAX_REWRITTEN_BYTES {
             return Ok(Err(RequestError::TooLarge));
         }
         // Reads see earlier writes of the transaction, so the response size is known only after executing it.

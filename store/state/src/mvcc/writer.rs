@@ -44,10 +44,9 @@ pub(crate) struct Writer<'a> {
     pub(crate) lease_changes: Vec<LeaseChange>,
     /// The cluster's feature level as of the current entry.
     pub(crate) feature_level: u32,
-    /// The leader's time when the current entry was proposed, in Unix milliseconds; 0 if the feature level does not
-    /// allow storing it.
+    /// The leader's time when the current entry was proposed, in Unix milliseconds.
     pub(crate) time_ms: u64,
-    /// The user of the current command; empty if there is none, or if the feature level does not allow storing it.
+    /// The user of the current command; empty if there is none.
     pub(crate) author: String,
     /// Changes of the current command; they become one revision.
     pub(crate) changes: Vec<Change>,

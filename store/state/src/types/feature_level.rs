@@ -11,16 +11,10 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{AuthChange, MemberChange};
 
 /// The oldest supported level, at which a new cluster starts. Lower levels belong to versions that were never released.
-pub const OLDEST: u32 = 7;
-
-/// From this level on, leases have a generation, and an expiry ends only the lease of its generation.
-pub const LEASE_GENERATIONS: u32 = 8;
-
-/// From this level on, the stored data that an entry may copy is bounded, and so is the stored name of an author.
-pub const BOUNDED_COPIES: u32 = 9;
+pub const OLDEST: u32 = 10;
 
 /// The highest level of this version. It increases with each addition to the log or the database.
-pub const FEATURE_LEVEL: u32 = BOUNDED_COPIES;
+pub const FEATURE_LEVEL: u32 = OLDEST;
 
 /// The level of a simulated next version, for tests. It supports one more command, [`Op::NextPut`].
 #[cfg(feature = "next-version")]

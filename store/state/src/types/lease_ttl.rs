@@ -9,8 +9,7 @@ pub struct LeaseTtl {
     pub ttl: Seconds,
     /// The remaining TTL at the last checkpoint; 0 if there was none since the last keep-alive.
     pub remaining: Seconds,
-    /// Distinguishes grants of the same id: the index of the granting entry, or 0 before
-    /// [`crate::types::feature_level::LEASE_GENERATIONS`].
+    /// Distinguishes grants of the same id: the index of the granting entry, or 0 for a lease from a backup.
     pub generation: u64,
 }
 

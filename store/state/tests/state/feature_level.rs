@@ -6,7 +6,7 @@ use holdfast_proto::command::command::Op;
 use holdfast_proto::command::{Batch, Command};
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::types::error::Unsupported;
-use holdfast_state::types::feature_level::{FEATURE_LEVEL, NEXT, OLDEST};
+use holdfast_state::types::feature_level::{FEATURE_LEVEL, NEXT};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Options, Payload, StateMachine, StoreError};
 use prost::Message as _;
 
@@ -39,27 +39,27 @@ fn opened(engine: &Arc<MemoryEngine>, max_feature_level: u32) -> Result<StateMac
 #[test]
 fn a_database_stays_readable_for_old_versions_until_its_level_rises() {
     let engine = Arc::new(MemoryEngine::new());
-    let mut machine = opened(&engine, FEATURE_LEVEL).unwrap();
+    let mut machine = opened(&engine, NEXT).unwrap();
     let put = |key| Op::Put(put(key, "value"));
-    machine.apply(&[entry(1, OLDEST, put("a"))]).unwrap();
-    assert_eq!(machine.reader().view().feature_level, OLDEST);
+    machine.apply(&[entry(1, FEATURE_LEVEL, put("a"))]).unwrap();
+    assert_eq!(machine.reader().view().feature_level, FEATURE_LEVEL);
 
     // So the member can be downgraded, and then upgraded again.
-    let mut machine = opened(&engine, OLDEST).unwrap();
-    machine.apply(&[entry(2, OLDEST, put("b"))]).unwrap();
     let mut machine = opened(&engine, FEATURE_LEVEL).unwrap();
-    machine.apply(&[entry(3, FEATURE_LEVEL, put("c"))]).unwrap();
-    assert_eq!(machine.reader().view().feature_level, FEATURE_LEVEL);
+    machine.apply(&[entry(2, FEATURE_LEVEL, put("b"))]).unwrap();
+    let mut machine = opened(&engine, NEXT).unwrap();
+    machine.apply(&[entry(3, NEXT, put("c"))]).unwrap();
+    assert_eq!(machine.reader().view().feature_level, NEXT);
     // A new leader that has not applied that entry yet proposes with the old level. The level does not fall.
-    machine.apply(&[entry(4, OLDEST, put("d"))]).unwrap();
-    assert_eq!(machine.reader().view().feature_level, FEATURE_LEVEL);
-    let result = opened(&engine, OLDEST).map(|_| ());
+    machine.apply(&[entry(4, FEATURE_LEVEL, put("d"))]).unwrap();
+    assert_eq!(machine.reader().view().feature_level, NEXT);
+    let result = opened(&engine, FEATURE_LEVEL).map(|_| ());
     assert!(
         matches!(
             result,
             Err(StoreError::NewerFeatureLevel {
-                found: FEATURE_LEVEL,
-                known: OLDEST
+                found: NEXT,
+                known: FEATURE_LEVEL
             })
         ),
         "{result:?}"
