@@ -31,7 +31,8 @@ pub mod bootstrap {
 
 /// Membership changes.
 pub mod membership {
-    pub use crate::membership::{MembershipError, add, promote, remove, update};
+    pub use crate::bootstrap::members::{add, promote, remove, update};
+    pub use crate::membership::MembershipError;
 }
 
 /// The Prometheus registry of a member.
@@ -41,13 +42,15 @@ pub mod metrics {
 
 /// The node: proposals, read barriers, and reads that return pre-encoded records.
 pub mod raft {
+    pub use crate::integrity::startup_check;
+    pub use crate::node::{NodeOptions, StartError, start};
     pub use crate::raft::BootstrapMode;
-    pub use crate::raft::NodeOptions;
-    pub use crate::raft::StartError;
-    pub use crate::raft::defragment;
-    pub use crate::raft::node;
-    pub use crate::raft::start;
-    pub use crate::raft::startup_check;
+    pub use crate::storage::defragment;
+
+    /// The node.
+    pub mod node {
+        pub use crate::node::{Node, RequestContext};
+    }
 }
 
 /// Clocks and workers, which the simulation replaces.

@@ -59,15 +59,22 @@
 //! - `rocksdb` (default): the on-disk engine. Without it, only [`Builder::in_memory`] works, and no C++ is compiled.
 
 mod api;
+mod apply;
 mod auth;
 mod backup;
 mod bootstrap;
+mod integrity;
 pub mod internal;
+mod leadership;
 mod lease;
 mod membership;
 mod metrics;
+mod node;
+mod proposal;
 mod raft;
+mod read;
 mod runtime;
+mod snapshot;
 mod storage;
 mod transport;
 mod types;

@@ -14,6 +14,7 @@ use holdfast_state::wal::{Recovered, Wal, WalError, WalOptions};
 use holdfast_state::{Reader, StateEngine, StateMachine, StoreError};
 use holdfast_store::internal::metrics::Metrics;
 use holdfast_store::internal::raft::node::Node;
+use holdfast_store::internal::raft::startup_check::CheckError;
 use holdfast_store::internal::raft::{BootstrapMode, NodeOptions, StartError};
 use holdfast_store::internal::runtime::Supervisor;
 use holdfast_store::internal::transport::handshake::Handshaker;
@@ -60,11 +61,11 @@ impl BootError {
         !matches!(
             self,
             BootError::Store(_)
-                | BootError::Start(
-                    StartError::AheadOfLog { .. }
-                        | StartError::BehindLog { .. }
-                        | StartError::LogMismatch { .. }
-                )
+                | BootError::Start(StartError::Check(
+                    CheckError::AheadOfLog { .. }
+                        | CheckError::BehindLog { .. }
+                        | CheckError::LogMismatch { .. }
+                ))
         )
     }
 }
@@ -172,7 +173,6 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         transport: parts.transport,
         inbound: parts.inbound,
         handshaker: parts.handshaker,
-        on_quarantine: parts.on_quarantine,
         on_members: Box::new(|_| {}),
         election_timeout: ELECTION_TIMEOUT,
         heartbeat: Duration::from_millis(100),
@@ -194,7 +194,7 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         metrics: METRICS.with(Arc::clone),
         write_gate: Arc::default(),
         exec,
-        supervisor: Supervisor::default(),
+        supervisor: Supervisor::new(parts.on_quarantine),
         clock,
     };
     raft::start::<Simulation>(options)

@@ -1,6 +1,6 @@
 //! Configures and starts a member.
 
-use crate::raft;
+use crate::node;
 use crate::storage::data_dir::DataDirError;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -320,11 +320,11 @@ fn start_error(error: StartError) -> Error {
             "the data directory belongs to a cluster of several members; set cluster()",
         ),
         StartError::Config(_) => Error::invalid(error),
-        StartError::Raft(raft::StartError::NoLeader(_)) => {
+        StartError::Raft(node::StartError::NoLeader(_)) => {
             Error::new(ErrorKind::Unavailable, error)
         }
         StartError::Join(_)
-        | StartError::Raft(raft::StartError::Stopped(_))
+        | StartError::Raft(node::StartError::Stopped(_))
         | StartError::DataDir(DataDirError::Quarantined { .. } | DataDirError::Copied { .. }) => {
             Error::new(ErrorKind::FailedPrecondition, error)
         }

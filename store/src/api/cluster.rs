@@ -6,8 +6,8 @@ use holdfast_proto::etcd::etcdserverpb::{AlarmRequest, AlarmType};
 
 use super::store::{request_context, run_blocking};
 use super::{Error, ErrorKind, MemberId, Revision, Store};
-use crate::membership;
-use crate::raft::defragment::DefragmentError;
+use crate::bootstrap::members as membership;
+use crate::storage::defragment::DefragmentError;
 use crate::types::TransferLeaderError;
 
 /// A member of the cluster.

@@ -10,7 +10,7 @@ use holdfast_state::lease::MAX_TTL;
 use super::kv::unexpected_response;
 use super::store::request_context;
 use super::{Error, LeaseId, Store};
-use crate::raft::node::RequestContext;
+use crate::node::RequestContext;
 use crate::types::{KeepAliveResult, LeaseTtlStatus, NodeError};
 
 /// The delay before a renewal is retried whose result depends on a command that is not applied yet.

@@ -13,7 +13,7 @@ use prost::Message as _;
 use super::{Builder, Error, ErrorKind, Revision};
 use crate::backup::save;
 use crate::bootstrap::{MemberHandle, RunningMember};
-use crate::raft::node::RequestContext;
+use crate::node::RequestContext;
 use crate::validation;
 use crate::watch::LocalWatcher;
 

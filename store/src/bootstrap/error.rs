@@ -5,7 +5,7 @@ use std::io;
 use holdfast_state::StoreError;
 use holdfast_state::wal::WalError;
 
-use crate::raft;
+use crate::node;
 use crate::storage::data_dir::DataDirError;
 
 /// Why a member failed to start.
@@ -33,7 +33,7 @@ pub enum StartError {
     Tls(#[source] io::Error),
     /// Raft failed to start.
     #[error(transparent)]
-    Raft(#[from] raft::StartError),
+    Raft(#[from] node::StartError),
     /// The member could not join the existing cluster.
     #[error("cannot join the cluster: {0}")]
     Join(String),

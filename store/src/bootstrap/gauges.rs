@@ -9,7 +9,7 @@ use prometheus::IntGaugeVec;
 
 use super::Config;
 use crate::metrics::{self, Metrics};
-use crate::raft::node::Node;
+use crate::node::Node;
 
 /// Registers the callback that updates these metrics on each scrape.
 pub(super) fn register(metrics: &Metrics, node: &Node, wal: Wal, config: &Config) {

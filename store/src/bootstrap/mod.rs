@@ -8,6 +8,7 @@ mod config;
 mod error;
 mod gauges;
 pub mod ids;
+pub(crate) mod members;
 pub(crate) mod publish;
 mod storage;
 
@@ -30,9 +31,9 @@ pub(crate) use self::cluster::{InitialCluster, bootstrap};
 pub use self::config::{Config, MemoryBudget};
 pub use self::error::StartError;
 use self::storage::MemberStorage;
+use crate::integrity::scrub::{self, Scrub};
 use crate::metrics::Metrics;
-use crate::raft::node::Node;
-use crate::raft::{self, RaftThread};
+use crate::node::{Node, NodeOptions, RaftThread};
 use crate::runtime::rlimit::OpenFiles;
 use crate::runtime::{Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor};
 use crate::storage::compactor::Retention;
@@ -42,7 +43,6 @@ use crate::storage::disk_monitor::{self, DiskSpace};
 use crate::storage::fsync_latency::FsyncLatency;
 use crate::storage::instrumented::{self, Closed, OpenEnginesGuard, TimedEngine};
 use crate::storage::quota::Quota;
-use crate::storage::scrub::{self, Scrub};
 use crate::storage::write_gate::WriteGate;
 use crate::watch;
 
@@ -123,7 +123,7 @@ impl PreparedMember {
         metrics.set_member(member_id);
         metrics.quota_bytes.set(config.quota_backend_bytes);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
-        let supervisor = Supervisor::default();
+        let supervisor = Supervisor::new(storage.quarantine());
         let exec: Arc<dyn WorkerExecutor> = Arc::new(ThreadExecutor::new(supervisor.clone()));
         let write_gate = Arc::new(WriteGate {
             quota: Quota::new(config.quota_backend_bytes),
@@ -262,13 +262,9 @@ impl RunningMember {
     /// Starts the task that keeps [`Node::cut_off`] up to date.
     pub fn monitor_quorum(&self) {
         let MemberHandle { node, config, .. } = &self.handle;
-        let monitor = raft::monitor_quorum(
-            node.clone(),
-            config.election_timeout,
-            config.request_timeout,
-        );
         if let Some(thread) = &self.raft_thread {
-            thread.spawn_task("the quorum monitor", monitor);
+            let _entered = thread.runtime().enter();
+            node.monitor_quorum(config.election_timeout, config.request_timeout);
         }
     }
 
@@ -453,7 +449,7 @@ fn start_node(
     exec.start("catch-up", Box::new(catch_up));
 
     let peer_progress = peers.handshaker.peer_progress().clone();
-    let options = raft::NodeOptions {
+    let options = NodeOptions {
         cluster_id,
         member_id,
         boot_count: storage.boot,
@@ -461,7 +457,6 @@ fn start_node(
         transport: peers.transport,
         inbound: peers.inbound,
         handshaker: peers.handshaker,
-        on_quarantine: storage.quarantine(),
         on_members: Box::new(move |members| {
             // Until the table is bootstrapped, the configured initial members apply.
             if !members.is_empty() {

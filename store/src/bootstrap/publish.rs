@@ -4,7 +4,7 @@ use holdfast_proto::command::member_change::{Bootstrap, Change, Publish};
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::Members;
 
-use crate::raft::node::{Node, RequestContext};
+use crate::node::{Node, RequestContext};
 use crate::types::NodeError;
 
 /// Ensures that the member table has this member's current attributes. Proposes the initial members first if the table

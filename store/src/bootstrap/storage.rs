@@ -7,7 +7,7 @@ use holdfast_state::fs::{MemoryFs, RealFs, WalFs};
 
 use super::{Config, StartError};
 use crate::storage::data_dir::{BootIds, DataDir, Identity};
-use crate::storage::{data_dir, disk_monitor};
+use crate::storage::disk_monitor;
 
 /// See [`MemberStorage::log_bytes`].
 const DISK_SEGMENT_BYTES: u64 = 64 << 20;

@@ -5,27 +5,32 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
+use futures_util::task::AtomicWaker;
 use futures_util::{Stream, stream};
 use holdfast_state::wal::Wal;
 use holdfast_state::{Entry, mutant};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{AsyncRuntime, LogState, OptionalSend};
-use tokio::sync::oneshot;
 
-use super::Core;
 use super::types::{
     RaftEntry, Types, raft_entry, raft_id, raft_vote, store_entry, store_id, store_vote,
 };
+use crate::apply::Applied;
+use crate::runtime::Supervisor;
+use crate::storage::wal::write_and_sync;
 
 /// The maximum number of bytes that one step of a streamed read holds in memory.
 const MAX_READ_BYTES: usize = 4 << 20;
 
 /// The write side of the log.
 pub(crate) struct LogStorage {
-    wal: Wal,
-    /// Notified after each sync. `None` in openraft's storage test suite.
-    core: Option<Arc<Core>>,
+    pub(super) wal: Wal,
+    applied: Arc<Applied>,
+    supervisor: Supervisor,
+    /// Wakes the state machine adapter when the WAL has synced more entries.
+    pub(super) synced: Arc<AtomicWaker>,
+    on_synced: Arc<dyn Fn() + Send + Sync>,
 }
 
 /// The read side of the log.
@@ -35,22 +40,26 @@ pub(crate) struct LogReader {
 }
 
 impl LogStorage {
-    /// Wraps `wal` for openraft.
-    pub(crate) fn new(wal: Wal, core: Option<Arc<Core>>) -> Self {
-        Self { wal, core }
-    }
-
-    /// Submits a change to the WAL, and waits until it is durable.
-    pub(super) async fn write_and_sync(
-        &self,
-        change: impl FnOnce(&Wal, holdfast_state::wal::Callback),
-    ) -> Result<(), io::Error> {
-        let (done, synced) = oneshot::channel();
-        // A closed channel means that openraft has stopped waiting.
-        change(&self.wal, Box::new(move |result| drop(done.send(result))));
-        synced
-            .await
-            .unwrap_or_else(|_| Err(io::Error::other("the WAL writer has stopped")))
+    /// Wraps `wal` for openraft. `on_synced` is called whenever appended entries have become durable.
+    pub(crate) fn new(
+        wal: Wal,
+        applied: Arc<Applied>,
+        supervisor: Supervisor,
+        on_synced: impl Fn() + Send + Sync + 'static,
+    ) -> Self {
+        let synced = Arc::new(AtomicWaker::new());
+        let waker = synced.clone();
+        let on_synced = Arc::new(move || {
+            waker.wake();
+            on_synced();
+        });
+        Self {
+            wal,
+            applied,
+            supervisor,
+            synced,
+            on_synced,
+        }
     }
 }
 
@@ -167,8 +176,7 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             return Ok(());
         }
         let vote = store_vote(vote);
-        self.write_and_sync(|wal, done| wal.save_vote(vote, done))
-            .await
+        write_and_sync(&self.wal, |wal, done| wal.save_vote(vote, done)).await
     }
 
     async fn save_committed(
@@ -199,15 +207,11 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         if let Some(early) = callback.take_if(|_| mutant::is_enabled("ack-before-sync")) {
             early.io_completed(Ok(()));
         }
-        let core = self.core.clone();
+        let (on_synced, supervisor) = (self.on_synced.clone(), self.supervisor.clone());
         let done = move |result: io::Result<()>| {
-            match (&core, &result) {
-                (Some(core), Ok(())) => {
-                    core.synced_waker.wake();
-                    core.proposals.entry_synced();
-                }
-                (Some(core), Err(error)) => core.stop_on_log_error(error),
-                (None, _) => {}
+            match &result {
+                Ok(()) => on_synced(),
+                Err(error) => supervisor.log_failed(error),
             }
             if let Some(callback) = callback {
                 callback.io_completed(result);
@@ -223,23 +227,18 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         if last.is_some_and(|last| last.index + 1 >= self.wal.range().end) {
             return Ok(());
         }
-        let is_applied = |core: &Arc<Core>| {
-            let applied = core.applied().0;
-            applied.is_some_and(|applied| last.is_none_or(|last| last.index < applied.index))
-        };
+        let applied = self.applied.id();
         // This should never happen, because appends are checked for divergence before openraft receives them.
-        if let Some(core) = self.core.as_ref().filter(|core| is_applied(core)) {
+        if applied.is_some_and(|applied| last.is_none_or(|last| last.index < applied.index)) {
             let reason = "raft attempted to truncate an applied entry";
-            core.quarantine(reason.to_owned());
+            self.supervisor.quarantine(reason.to_owned());
             return Err(io::Error::other(reason));
         }
-        self.write_and_sync(|wal, done| wal.truncate_after(last, done))
-            .await
+        write_and_sync(&self.wal, |wal, done| wal.truncate_after(last, done)).await
     }
 
     async fn purge(&mut self, upto: LogIdOf<Types<R>>) -> Result<(), io::Error> {
-        self.write_and_sync(|wal, done| wal.purge(store_id(&upto), done))
-            .await
+        write_and_sync(&self.wal, |wal, done| wal.purge(store_id(&upto), done)).await
     }
 }
 
@@ -253,7 +252,6 @@ mod tests {
     use openraft::type_config::TypeConfigExt as _;
 
     use super::*;
-    use crate::raft::test_node;
 
     type Config = Types<TokioRuntime>;
 
@@ -264,15 +262,17 @@ mod tests {
         }
     }
 
-    fn open() -> (LogStorage, Worker, Arc<Core>) {
-        let (_, core) = test_node::node(crate::storage::write_gate::WriteGate::default());
+    fn open() -> (LogStorage, Worker) {
         let (wal, worker, _) = Wal::open(Arc::new(SimFs::new(1)), WalOptions::new(1, 1)).unwrap();
-        (LogStorage::new(wal, Some(core.clone())), worker, core)
+        (
+            LogStorage::new(wal, Arc::default(), Supervisor::default(), || {}),
+            worker,
+        )
     }
 
     #[test]
     fn an_entry_is_reported_durable_only_after_its_sync() {
-        let (mut storage, mut worker, _) = open();
+        let (mut storage, mut worker) = open();
         let (sender, flushed) = Config::oneshot();
         let callback = IOFlushed::signal(sender);
         RaftLogStorage::<Config>::append(&mut storage, [raft_entry(entry(0))], callback)
@@ -288,16 +288,18 @@ mod tests {
 
     #[test]
     fn an_entry_that_is_applied_is_never_removed() {
-        let (mut storage, mut worker, core) = open();
+        let (mut storage, mut worker) = open();
         let entries = (0..3).map(entry).collect();
         storage.wal.append(entries, Box::new(Result::unwrap));
         worker.run_once();
-        core.set_applied(Some(entry(1).id), &StoredMembership::default());
+        storage
+            .applied
+            .set(Some(entry(1).id), &StoredMembership::default());
         RaftLogStorage::<Config>::truncate_after(&mut storage, Some(raft_id(entry(0).id)))
             .now_or_never()
             .expect("the error is returned immediately")
             .unwrap_err();
         assert_eq!(storage.wal.range().end, 3, "the log is unchanged");
-        assert!(core.is_stopping());
+        assert!(storage.supervisor.failure().is_some());
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{self, Either};
 use futures_util::{Stream, StreamExt as _, stream};
-use holdfast_state::Reader;
+use holdfast_proto::peer::Vote;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::impls::EmptyNode;
@@ -19,10 +19,9 @@ use openraft::raft::{
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use openraft::{AsyncRuntime, OptionalSend};
 
-use super::connectivity::Connectivity;
 use super::state_machine::SnapshotHandle;
 use super::types::Types;
-use super::{snapshot_sender, wire};
+use super::wire;
 use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport::{Peer as PeerLink, PeerError, Transport};
 
@@ -41,20 +40,40 @@ const MAX_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(10);
 /// The delay before a failed RPC is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// Is told about replication failures, and may pause replication.
+pub(crate) trait LinkMonitor: Send + Sync {
+    /// Records that a replication stream to a follower broke or failed to open.
+    fn replication_failed(&self, follower: u64);
+
+    /// Returns whether replication and heartbeats are paused, so that another member is elected.
+    fn is_paused(&self) -> bool;
+}
+
+/// Sends snapshots to the members that need purged entries.
+pub(crate) trait SnapshotSender: Send + Sync {
+    /// Returns the receiver's vote once it has installed the snapshot, or `None` if this leader is deposed.
+    fn send(
+        &self,
+        to: u64,
+        vote: Vote,
+        snapshot: SnapshotHandle,
+    ) -> BoxFuture<'_, Result<Option<Vote>, PeerError>>;
+}
+
 /// Creates openraft's network clients.
-pub(super) struct NetworkFactory {
-    pub(super) transport: Arc<dyn Transport>,
-    pub(super) peer_progress: Arc<PeerProgressStore>,
-    pub(super) reader: Reader,
-    pub(super) connectivity: Arc<Connectivity>,
+pub(crate) struct NetworkFactory {
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) peer_progress: Arc<PeerProgressStore>,
+    pub(crate) snapshots: Arc<dyn SnapshotSender>,
+    pub(crate) connectivity: Arc<dyn LinkMonitor>,
 }
 
 /// A client for one peer. openraft creates one for replication, one for heartbeats, and one for each vote.
-pub(super) struct Peer {
+pub(crate) struct Peer {
     transport: Arc<dyn Transport>,
     peer_progress: Arc<PeerProgressStore>,
-    reader: Reader,
-    connectivity: Arc<Connectivity>,
+    snapshots: Arc<dyn SnapshotSender>,
+    connectivity: Arc<dyn LinkMonitor>,
     to: u64,
     /// The link for streams, created when the first one is opened.
     stream_link: Option<Arc<dyn PeerLink>>,
@@ -69,7 +88,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for NetworkFactory {
         Peer {
             transport: self.transport.clone(),
             peer_progress: self.peer_progress.clone(),
-            reader: self.reader.clone(),
+            snapshots: self.snapshots.clone(),
             connectivity: self.connectivity.clone(),
             to: target,
             stream_link: None,
@@ -278,11 +297,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
-        let peer_client = self.transport.peer_client(self.to, "snapshot");
         let recipient = wire::Recipient::from_own_vote(&vote);
-        let state = (snapshot.snapshot, &self.reader);
-        let sending = snapshot_sender::send::<R>(&*peer_client, self.to, wire::vote(&vote), state);
-        match future::select(Box::pin(sending), Box::pin(cancel)).await {
+        let snapshots = self.snapshots.clone();
+        let sending = snapshots.send(self.to, wire::vote(&vote), snapshot.snapshot);
+        match future::select(sending, Box::pin(cancel)).await {
             Either::Left((Ok(Some(vote)), _)) => match wire::validate_vote(Some(vote), recipient) {
                 Ok(vote) => Ok(SnapshotResponse::new(vote)),
                 Err(error) => Err(rpc_error::<R>(error).into()),

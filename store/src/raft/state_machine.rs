@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::task::Poll;
 
+use futures_util::task::AtomicWaker;
 use futures_util::{Stream, TryStreamExt};
 use holdfast_state::engine::checkpoint::Checkpoint;
 use holdfast_state::snapshot::Received;
@@ -14,13 +15,12 @@ use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{AsyncRuntime, OptionalSend};
 use tokio::sync::oneshot;
 
-use super::Core;
-use super::apply::{ApplyHandle, ApplyJob, SnapshotSource};
-use super::flush::FlushHandle;
-use super::log_pins::LogPin;
+use super::log_storage::LogStorage;
 use super::types::{
     RaftLogId, RaftStoredMembership, Types, raft_id, raft_stored_membership, store_entry, store_id,
 };
+use crate::apply::{Applied, ApplyHandle, ApplyJob, FlushHandle, SnapshotSource};
+use crate::storage::log_pins::{LogPin, LogPins};
 
 /// The maximum size of one batch for the apply worker. Bounds the memory that a long replay uses.
 const MAX_APPLY_BYTES: usize = 4 << 20;
@@ -59,7 +59,7 @@ impl SnapshotHandle {
 
 /// Wraps a snapshot received from a leader of `term` for openraft. Returns `None` if it ends at an entry of a later
 /// term, and so cannot be that leader's.
-pub(crate) fn received<R: AsyncRuntime>(
+pub(super) fn received<R: AsyncRuntime>(
     received: Received,
     term: u64,
 ) -> Option<SnapshotOf<Types<R>, SnapshotHandle>> {
@@ -74,33 +74,58 @@ pub(crate) fn received<R: AsyncRuntime>(
 
 /// Adapts the state machine to openraft.
 pub(crate) struct StateMachineAdapter {
-    core: Arc<Core>,
+    applied: Arc<Applied>,
     apply_handle: ApplyHandle,
-    flush_handle: FlushHandle,
+    snapshots: SnapshotBuilder,
     /// Entries are applied only after this log has synced them, so that the state on disk is never ahead of the log.
     /// `None` in openraft's storage test suite, which applies entries that it never appended.
-    wal: Option<Wal>,
+    log: Option<(Wal, Arc<AtomicWaker>)>,
 }
 
 /// Builds a snapshot by flushing the state and returning its metadata.
+#[derive(Clone)]
 pub(crate) struct SnapshotBuilder {
-    core: Arc<Core>,
+    engine: Arc<dyn StateEngine>,
+    log_pins: LogPins,
     flush_handle: FlushHandle,
+}
+
+impl SnapshotBuilder {
+    /// Creates a local snapshot. Without metadata, it is the empty state before the first entry.
+    fn snapshot<R: AsyncRuntime>(
+        &self,
+        stored: Option<&SnapshotMeta>,
+    ) -> SnapshotOf<Types<R>, SnapshotHandle> {
+        let index = stored.map_or(0, |stored| stored.applied.index);
+        openraft::Snapshot {
+            meta: stored.map(meta::<R>).unwrap_or_default(),
+            snapshot: SnapshotHandle(Content::Local {
+                engine: self.engine.clone(),
+                _pin: self.log_pins.pin(index),
+            }),
+        }
+    }
 }
 
 impl StateMachineAdapter {
     /// Wraps the state machine behind `apply_handle` for openraft.
     pub(crate) fn new(
-        core: Arc<Core>,
+        applied: Arc<Applied>,
         apply_handle: ApplyHandle,
         flush_handle: FlushHandle,
-        wal: Option<Wal>,
+        engine: Arc<dyn StateEngine>,
+        log_pins: LogPins,
+        log: Option<&LogStorage>,
     ) -> Self {
         Self {
-            core,
+            applied,
             apply_handle,
-            flush_handle,
-            wal,
+            snapshots: SnapshotBuilder {
+                engine,
+                log_pins,
+                flush_handle,
+            },
+            log: log.map(|log| (log.wal.clone(), log.synced.clone())),
         }
     }
 
@@ -109,10 +134,10 @@ impl StateMachineAdapter {
         let Some(last) = entries.last().map(|entry| entry.id.index) else {
             return Ok(());
         };
-        if let Some(wal) = &self.wal {
-            assert_continues(self.core.applied_id(), &entries);
+        if let Some((wal, synced)) = &self.log {
+            assert_continues(self.applied.id(), &entries);
             std::future::poll_fn(|context| {
-                self.core.synced_waker.register(context.waker());
+                synced.register(context.waker());
                 if wal.synced_index().is_some_and(|synced| synced >= last) {
                     Poll::Ready(())
                 } else {
@@ -134,7 +159,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
     async fn applied_state(
         &mut self,
     ) -> Result<(Option<RaftLogId>, RaftStoredMembership), io::Error> {
-        let (applied, membership) = self.core.applied();
+        let (applied, membership) = self.applied.with_membership();
         Ok((applied.map(raft_id), raft_stored_membership(&membership)))
     }
 
@@ -166,10 +191,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder {
-            core: self.core.clone(),
-            flush_handle: self.flush_handle.clone(),
-        }
+        self.snapshots.clone()
     }
 
     async fn install_snapshot(
@@ -202,7 +224,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachineAdapter {
             .run(|done| ApplyJob::Durable { meta_sender, done })
             .await?;
         let stored = meta_receiver.await.map_err(|_| worker_stopped())?;
-        Ok(stored.map(|stored| snapshot::<R>(&self.core, Some(&stored))))
+        Ok(stored.map(|stored| self.snapshots.snapshot::<R>(Some(&stored))))
     }
 }
 
@@ -211,7 +233,7 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<Types<R>> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<Types<R>, SnapshotHandle>, io::Error> {
         let stored = self.flush_handle.flush().await?;
-        Ok(snapshot::<R>(&self.core, stored.as_ref()))
+        Ok(self.snapshot::<R>(stored.as_ref()))
     }
 }
 
@@ -228,21 +250,6 @@ fn assert_continues(mut applied: Option<LogId>, entries: &[Entry]) {
 
 fn worker_stopped() -> io::Error {
     io::Error::other("the apply worker has stopped")
-}
-
-/// Creates a local snapshot. Without metadata, it is the empty state before the first entry.
-fn snapshot<R: AsyncRuntime>(
-    core: &Core,
-    stored: Option<&SnapshotMeta>,
-) -> SnapshotOf<Types<R>, SnapshotHandle> {
-    let index = stored.map_or(0, |stored| stored.applied.index);
-    openraft::Snapshot {
-        meta: stored.map(meta::<R>).unwrap_or_default(),
-        snapshot: SnapshotHandle(Content::Local {
-            engine: core.engine.clone(),
-            _pin: core.log_pins.pin(index),
-        }),
-    }
 }
 
 fn meta<R: AsyncRuntime>(stored: &SnapshotMeta) -> SnapshotMetaOf<Types<R>> {

@@ -5,12 +5,11 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
+use holdfast_proto::peer::forward_response::Outcome;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, Vote as OpenraftVote};
 use openraft::vote::RaftLeaderId;
 use openraft::{AsyncRuntime, ChangeMembers, EntryPayload, OptionalSend, RaftTypeConfig};
-
-use super::proposer::Responder;
 
 /// The type configuration, generic over the runtime: tokio or the simulation.
 pub(crate) struct Types<R>(PhantomData<fn() -> R>);
@@ -72,6 +71,30 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     where
         T: OptionalSend + 'static;
     type ErrorSource = BoxedErrorSource;
+}
+
+/// Is told the fate of a proposed entry. It is dropped once the entry is applied, or when Raft gives up on it.
+pub(crate) trait EntryObserver: Send + Sync {
+    /// May be called again with the same outcome.
+    fn resolve(&mut self, outcome: Outcome);
+}
+
+/// Passes openraft's notifications for one entry on to its observer.
+pub(crate) struct Responder<T> {
+    pub(super) observer: Box<dyn EntryObserver>,
+    pub(super) outcome: fn(&T) -> Outcome,
+}
+
+impl<R: AsyncRuntime, T: OptionalSend + 'static> openraft::raft::responder::Responder<Types<R>, T>
+    for Responder<T>
+{
+    fn on_commit(&mut self, _: RaftLogId) {
+        self.observer.resolve(Outcome::Committed);
+    }
+
+    fn on_complete(mut self, result: T) {
+        self.observer.resolve((self.outcome)(&result));
+    }
 }
 
 /// The leader part of a log ID, which is only the term.

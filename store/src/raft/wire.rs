@@ -1,14 +1,12 @@
 //! Converts between openraft's messages and the peer protocol, and validates incoming messages.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use holdfast_proto::peer::append_response::{Matched, Result as AppendResult};
 use holdfast_proto::peer::entry::Payload;
-use holdfast_proto::peer::health_response::PeerStatus as PeerStatusMessage;
 use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, Entry, HealthResponse, LogId, TransferLeaderRequest, Vote,
-    VoteRequest, VoteResponse,
+    AppendRequest, AppendResponse, Entry, LogId, TransferLeaderRequest, Vote, VoteRequest,
+    VoteResponse,
 };
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult as RaftAppendResult,
@@ -21,35 +19,6 @@ use super::types::{
     Commands, RaftEntry, RaftLogId, RaftMembership, RaftVote, Types, membership_message,
     raft_membership_from_message,
 };
-use crate::types::{LeaderView, PeerStatus};
-
-/// Encodes the leader's view of its peers.
-pub(super) fn health_response(view: &LeaderView) -> HealthResponse {
-    let peers = view.peers.iter().map(|peer| PeerStatusMessage {
-        id: peer.id,
-        is_connected: peer.is_connected,
-        connected_for_ms: u64::try_from(peer.connected_for.as_millis()).unwrap_or(u64::MAX),
-        matched_index: peer.matched_index,
-    });
-    HealthResponse {
-        last_index: view.last_index,
-        peers: peers.collect(),
-    }
-}
-
-pub(super) fn leader_view(leader: u64, response: &HealthResponse) -> LeaderView {
-    let peers = response.peers.iter().map(|peer| PeerStatus {
-        id: peer.id,
-        is_connected: peer.is_connected,
-        connected_for: Duration::from_millis(peer.connected_for_ms),
-        matched_index: peer.matched_index,
-    });
-    LeaderView {
-        leader,
-        last_index: response.last_index,
-        peers: peers.collect(),
-    }
-}
 
 /// No valid term is this far ahead of a member's own, however long that member was offline.
 const MAX_TERM_GAP: u64 = 1 << 32;

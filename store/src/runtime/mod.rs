@@ -1,10 +1,12 @@
-//! Runs the node's background workers (WAL writer, apply, watch hub) on OS threads or as steps of a simulation.
+//! Runs the node's tasks and background workers (WAL writer, apply, watch hub), on OS threads or in a simulation.
 //!
 //! A worker never blocks inside a step on another worker's step, so that a simulation can run all of
 //! them on one thread in any order.
 
+pub(crate) mod batch_queue;
 pub mod rlimit;
 mod supervisor;
+mod tasks;
 pub(crate) mod throttle;
 
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 
 pub use self::supervisor::Supervisor;
 pub(crate) use self::supervisor::{Phase, supervised};
+pub(crate) use self::tasks::{Executor, Runtime};
 
 /// A worker that consumes a queue.
 pub trait BackgroundWorker: Send {

@@ -1,15 +1,19 @@
 //! Makes a node fail-stop: an error, a panic or an early return of any of its tasks and threads stops all of them.
 //!
-//! The supervisor records the first failure. The Raft thread acts on it (`raft/thread.rs`), and only then reports the
+//! The supervisor records the first failure. The Raft thread acts on it (`node/thread.rs`), and only then reports the
 //! node as stopped.
 
 use std::any::Any;
 use std::cell::OnceCell;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt as _;
+use holdfast_state::StoreError;
 use tokio::sync::watch;
+
+use crate::types::error_chain;
 
 thread_local! {
     /// The supervisor of the tasks on this thread. openraft spawns its tasks without any context.
@@ -24,7 +28,11 @@ pub struct Supervisor(Arc<Shared>);
 struct Shared {
     failure: OnceLock<String>,
     phase: watch::Sender<Phase>,
+    on_quarantine: Option<OnQuarantine>,
 }
+
+/// Persists the reason why this member may no longer participate in the cluster.
+type OnQuarantine = Box<dyn Fn(&str) + Send + Sync>;
 
 /// A node only moves forward through these phases, and may skip some.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +47,48 @@ pub(crate) enum Phase {
 }
 
 impl Supervisor {
+    /// Creates a supervisor. `on_quarantine` persists the reason why the member may no longer participate.
+    pub fn new(on_quarantine: OnQuarantine) -> Self {
+        Self(Arc::new(Shared {
+            on_quarantine: Some(on_quarantine),
+            ..Shared::default()
+        }))
+    }
+
+    /// Fails the node, and prevents it from participating again even after a restart.
+    pub(crate) fn quarantine(&self, reason: String) {
+        if !self.has_reached(Phase::Failed) {
+            self.0
+                .on_quarantine
+                .iter()
+                .for_each(|persist| persist(&reason));
+            self.fail(reason);
+        }
+    }
+
+    /// Handles an engine error. Running out of disk space is not a failure if the node was shut down while waiting for
+    /// space.
+    pub(crate) fn state_failed(&self, component: &str, error: &StoreError) {
+        let is_stopping = self.has_reached(Phase::ShuttingDown);
+        match error {
+            StoreError::OutOfSpace { .. } if is_stopping => tracing::warn!(
+                "{component} was waiting for disk space at shutdown; the next start will replay the log"
+            ),
+            // The cause has already been logged.
+            StoreError::Stopped if is_stopping => {}
+            _ => self.fail(format!("{component} failed: {}", error_chain(error))),
+        }
+    }
+
+    /// Handles a WAL error. The write is not retried, because the kernel may have dropped the pages that it failed to
+    /// write.
+    pub(crate) fn log_failed(&self, error: &io::Error) {
+        self.fail(format!(
+            "the raft log cannot be written: {error}; check the disk and the kernel log (dmesg), then restart the \
+             node: all acknowledged writes are in the log"
+        ));
+    }
+
     /// Fails the node. Only the first reason is kept.
     pub(crate) fn fail(&self, reason: String) {
         self.0.failure.get_or_init(|| {

@@ -215,11 +215,6 @@ impl DiskSpace {
         self.waiters.notify_all();
     }
 
-    /// Returns whether the node is shutting down, in which case writes do not wait for space.
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.state.lock().is_stopping
-    }
-
     /// Stores the results of a poll, and logs a level change.
     pub(crate) fn update(&self, statuses: Vec<VolumeStatus>, is_wal_blocked: bool) {
         let found = statuses.iter().map(|volume| volume.level).max();

@@ -6,12 +6,14 @@
 pub mod compactor;
 pub mod data_dir;
 pub(crate) mod databases;
+pub mod defragment;
 pub(crate) mod disk_monitor;
 pub(crate) mod fsync_latency;
 pub mod gc;
 pub(crate) mod instrumented;
+pub(crate) mod log_pins;
 pub mod peer_progress;
 pub(crate) mod quota;
 pub(crate) mod reclaim;
-pub(crate) mod scrub;
+pub(crate) mod wal;
 pub(crate) mod write_gate;

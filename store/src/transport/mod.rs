@@ -57,6 +57,16 @@ pub enum PeerError {
     Interrupted(String),
 }
 
+impl PeerError {
+    pub(crate) fn rejected(reason: impl ToString) -> Self {
+        Self::Rejected(reason.to_string())
+    }
+
+    pub(crate) fn interrupted(reason: impl ToString) -> Self {
+        Self::Interrupted(reason.to_string())
+    }
+}
+
 /// The RPCs between members.
 pub trait Peer: Send + Sync + 'static {
     /// Exchanges recorded progress in the handshake.
@@ -215,9 +225,9 @@ pub struct Inbound {
 
 impl Inbound {
     /// Starts serving peer requests.
-    pub fn open<L: Peer + LocalMember>(&self, local: Arc<L>) {
+    pub fn open(&self, peer: Arc<dyn Peer>, member: Arc<dyn LocalMember>) {
         // A node starts only once.
-        let _ = self.local.set((local.clone(), local));
+        let _ = self.local.set((peer, member));
     }
 
     /// Returns the handler for requests from `caller`, or `None` while the node is starting.

@@ -8,7 +8,7 @@ use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotMeta, Vote};
 use holdfast_store::internal::raft::startup_check::Reconciliation;
-use holdfast_store::internal::raft::{StartError, startup_check};
+use holdfast_store::internal::raft::startup_check::{self, CheckError};
 use holdfast_store::internal::storage::data_dir::{Identity, RecoveryDir};
 
 use super::BoxError;
@@ -76,7 +76,7 @@ impl Inspection {
             installed: database.installed,
         };
         let agreed = startup_check::compare(state, index(wal.purged), index(wal.last), |id| {
-            Ok::<_, StartError>(
+            Ok::<_, CheckError>(
                 wal.entries
                     .get(&id.index)
                     .is_some_and(|entry| entry.term == id.term),

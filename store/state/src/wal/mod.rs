@@ -271,6 +271,11 @@ impl Wal {
         self.shared.state.lock().vote
     }
 
+    /// Returns the term of the latest vote, or 0 if there is none.
+    pub fn term(&self) -> u64 {
+        self.vote().map_or(0, |vote| vote.term)
+    }
+
     /// The last saved committed id.
     pub fn committed(&self) -> Option<LogId> {
         self.shared.state.lock().committed

@@ -1,0 +1,94 @@
+//! Stops a node.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use holdfast_state::wal::Wal;
+
+use super::Node;
+use super::maintenance::TICK_INTERVAL;
+use crate::apply::{ApplyHandle, FlushHandle};
+use crate::leadership::Leadership;
+use crate::lease::Leases;
+use crate::proposal::Proposals;
+use crate::read::ReadQueue;
+use crate::runtime::Phase;
+use crate::storage::disk_monitor::DiskSpace;
+use crate::storage::gc::GcHandle;
+use crate::storage::peer_progress::PeerProgressStore;
+use crate::watch::Hub;
+
+/// The queues of a node's requests and workers, which must be closed even if it fails to start.
+#[derive(Clone)]
+pub(super) struct Queues {
+    pub(super) leadership: Arc<Leadership>,
+    pub(super) proposals: Arc<Proposals>,
+    pub(super) reads: Arc<ReadQueue>,
+    pub(super) leases: Arc<Leases>,
+    pub(super) gc: GcHandle,
+    pub(super) space: Arc<DiskSpace>,
+    pub(super) apply: ApplyHandle,
+    pub(super) flush: FlushHandle,
+    pub(super) peer_progress: Arc<PeerProgressStore>,
+    pub(super) wal: Wal,
+    pub(super) hub: Hub,
+}
+
+impl Queues {
+    /// Fails all pending requests and all later ones.
+    pub(super) fn fail_requests(&self) {
+        self.proposals.close();
+        self.reads.close();
+        self.leases.close();
+    }
+
+    /// Fails all requests, and makes the workers exit. Raft must have stopped.
+    pub(super) fn close(&self) {
+        self.leadership.set_leader(None);
+        self.fail_requests();
+        self.gc.close();
+        self.space.stop();
+        self.apply.close();
+        self.flush.close();
+        self.peer_progress.close();
+        self.wal.close();
+        self.hub.close();
+    }
+}
+
+impl Node {
+    /// Stops Raft, flushes the state to disk and stops the workers. Pending requests fail.
+    pub async fn shutdown(&self) {
+        let node = &self.inner;
+        let (runtime, queues, wal) = (&node.runtime, &node.queues, &node.queues.wal);
+        runtime.supervisor.advance(Phase::ShuttingDown);
+        // Otherwise the shutdown would wait for writes that are blocked on a full disk.
+        queues.space.stop();
+        node.transfer.before_stop().await;
+        queues.proposals.drain();
+        if wal.is_waiting_for_space() {
+            // Raft may be waiting for the WAL, and the WAL for space that is never freed. Abort that wait first.
+            wal.close();
+        }
+        if let Err(error) = node.raft.shutdown().await {
+            tracing::warn!(%error, "raft did not shut down cleanly");
+        }
+        queues.fail_requests();
+        queues.gc.close();
+        // Flush so that the next start replays nothing. As above, apply may be waiting for the WAL, and the WAL for
+        // space. The state of a failed node is not trusted, so it is not flushed.
+        if !runtime.has_stopped() {
+            let mut flush = pin!(queues.apply.flush());
+            while runtime
+                .timeout(TICK_INTERVAL, flush.as_mut())
+                .await
+                .is_none()
+            {
+                if wal.is_waiting_for_space() {
+                    wal.close();
+                }
+            }
+        }
+        queues.close();
+    }
+}
