@@ -124,7 +124,7 @@ audit:
 doc: setup
 	RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --locked --no-deps
 
-PUBLISHED := proto net state store etcd machinery apiserver server client testing
+PUBLISHED := proto api net state store etcd machinery apiserver server client testing
 # The check has the features that users of these libraries get: no RocksDB, and no `kube`.
 package: setup
 	cargo check --locked -p holdfast-testing -p holdfast-client

@@ -12,9 +12,10 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::client::{Client, MAX_MESSAGE_BYTES};
+use crate::client::Client;
 use crate::error::Error;
 use crate::keys::Keys;
+use crate::remote::MAX_MESSAGE_BYTES;
 
 /// A role's access to a key range.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! Cluster membership and maintenance.
 
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
-use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_proto::etcd::etcdserverpb::{
     self as wire, AlarmRequest, DefragmentRequest, HashKvRequest, MemberAddRequest,
@@ -11,8 +10,9 @@ use holdfast_proto::etcd::etcdserverpb::{
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tonic::transport::Channel;
 
-use crate::client::{Client, MAX_MESSAGE_BYTES};
-use crate::error::{Error, ErrorKind, Outcome};
+use crate::client::Client;
+use crate::error::{self, Error, ErrorKind, Outcome};
+use crate::remote::{MAX_MESSAGE_BYTES, from_status};
 use crate::types::{MemberId, Revision};
 
 /// A member of the cluster.
@@ -44,7 +44,7 @@ impl Member {
 }
 
 fn member_id(id: u64) -> Result<MemberId, Error> {
-    MemberId::new(id).ok_or_else(|| Error::protocol("missing member ID"))
+    MemberId::new(id).ok_or_else(|| error::protocol("missing member ID"))
 }
 
 /// The status of a member.
@@ -134,8 +134,7 @@ impl Client {
     /// See [`Error`].
     pub async fn member_list(&self) -> Result<Vec<Member>, Error> {
         let request = MemberListRequest { linearizable: true };
-        let list = |channel, request| async move { cluster(channel).member_list(request).await };
-        let response = self.read(request, list).await?;
+        let response = self.call(request).await?;
         response
             .members
             .into_iter()
@@ -184,9 +183,8 @@ impl Client {
             peer_urls: peer_urls.into_iter().map(Into::into).collect(),
             is_learner,
         };
-        let add = |channel, request| async move { cluster(channel).member_add(request).await };
-        let added = self.write(request, add).await?.member;
-        let added = added.ok_or_else(|| Error::protocol("the response lacks the new member"))?;
+        let added = self.call(request).await?.member;
+        let added = added.ok_or_else(|| error::protocol("the response lacks the new member"))?;
         Member::from_wire(added)
     }
 
@@ -206,10 +204,8 @@ impl Client {
     /// # Errors
     /// After [`Outcome::Unknown`] the member may have been removed.
     pub async fn member_remove(&self, id: MemberId) -> Result<(), Error> {
-        let remove =
-            |channel, request| async move { cluster(channel).member_remove(request).await };
         let request = MemberRemoveRequest { id: id.get() };
-        self.write(request, remove).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     /// Updates the peer URLs of a member.
@@ -225,9 +221,7 @@ impl Client {
             id: id.get(),
             peer_urls: peer_urls.into_iter().map(Into::into).collect(),
         };
-        let update =
-            |channel, request| async move { cluster(channel).member_update(request).await };
-        self.write(request, update).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     /// Promotes a learner to a voting member.
@@ -235,10 +229,8 @@ impl Client {
     /// # Errors
     /// [`ErrorKind::LearnerNotReady`] if the learner has not caught up.
     pub async fn member_promote(&self, id: MemberId) -> Result<(), Error> {
-        let promote =
-            |channel, request| async move { cluster(channel).member_promote(request).await };
         let request = MemberPromoteRequest { id: id.get() };
-        self.write(request, promote).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     /// Returns the status of one member. To choose which, use [`each_endpoint`](Client::each_endpoint).
@@ -254,8 +246,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn status(&self) -> Result<Status, Error> {
-        let send = |channel, request| async move { maintenance(channel).status(request).await };
-        let response = self.read(StatusRequest {}, send).await?;
+        let response = self.call(StatusRequest {}).await?;
         let header = response.header.unwrap_or_default();
         Ok(Status {
             cluster_id: header.cluster_id,
@@ -289,8 +280,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn alarm_list(&self) -> Result<Vec<Alarm>, Error> {
-        let send = |channel, request| async move { maintenance(channel).alarm(request).await };
-        let response = self.read(AlarmRequest::default(), send).await?;
+        let response = self.call(AlarmRequest::default()).await?;
         let alarms = response.alarms.into_iter().filter_map(|found| {
             let alarm = match found.alarm() {
                 wire::AlarmType::Nospace => AlarmType::NoSpace,
@@ -319,8 +309,7 @@ impl Client {
             member_id: alarm.member_id.map_or(0, MemberId::get),
             alarm: kind.into(),
         };
-        let disarm = |channel, request| async move { maintenance(channel).alarm(request).await };
-        self.write(request, disarm).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     /// Defragments one member's database to release free space to the file system. To choose the member, use
@@ -339,8 +328,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn defragment(&self) -> Result<(), Error> {
-        let send = |channel, request| async move { maintenance(channel).defragment(request).await };
-        self.write(DefragmentRequest {}, send).await.map(drop)
+        self.call(DefragmentRequest {}).await.map(drop)
     }
 
     /// Hashes one member's history up to `revision`. Consistent members return the same hash.
@@ -392,12 +380,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn move_leader(&self, to: MemberId) -> Result<(), Error> {
-        let send =
-            |channel, request| async move { maintenance(channel).move_leader(request).await };
         let request = MoveLeaderRequest {
             target_id: to.get(),
         };
-        self.write(request, send).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     /// Writes a snapshot of the store, from which a new cluster can be restored. Returns its size in bytes. The
@@ -418,7 +404,7 @@ impl Client {
         &self,
         output: &mut (impl AsyncWrite + Unpin + ?Sized),
     ) -> Result<u64, Error> {
-        let interrupted = |status| Error::from_status(&status).with_outcome(Outcome::NotApplied);
+        let interrupted = |status| from_status(&status).with_outcome(Outcome::NotApplied);
         let unwritten =
             |error| Error::new(ErrorKind::Io, "failed to write the snapshot").with_source(error);
         let send = |channel, request| async move { maintenance(channel).snapshot(request).await };
@@ -438,10 +424,6 @@ impl Client {
         output.flush().await.map_err(unwritten)?;
         Ok(length)
     }
-}
-
-fn cluster(channel: Channel) -> ClusterClient<Channel> {
-    ClusterClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 fn maintenance(channel: Channel) -> MaintenanceClient<Channel> {

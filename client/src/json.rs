@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use crate::client::Client;
-use crate::error::{Error, ErrorKind};
+use crate::error::{self, Error, ErrorKind};
 use crate::keys::bytes;
 use crate::kv::{KeyValue, PutOptions};
 use crate::txn::{Compare, Op, OpResponse, Txn};
@@ -47,7 +47,7 @@ impl<T: DeserializeOwned> Entry<T> {
 }
 
 fn encode(key: &[u8], value: &(impl Serialize + ?Sized)) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(value).map_err(|error| Error::invalid_value(key, error))
+    serde_json::to_vec(value).map_err(|error| error::invalid_value(key, error))
 }
 
 impl Op {
@@ -160,13 +160,13 @@ impl Client {
             if response.succeeded {
                 return Ok(entry(value, response.revision));
             }
-            if started.elapsed() >= self.request_timeout {
+            if started.elapsed() >= self.backend.request_timeout() {
                 let message = format!("every update of {} conflicted", key.escape_ascii());
                 return Err(Error::new(ErrorKind::Conflict, message).into());
             }
             current = match response.responses.pop() {
                 Some(OpResponse::Get(mut list)) => list.kvs.pop(),
-                _ => return Err(Error::protocol("unexpected transaction responses").into()),
+                _ => return Err(error::protocol("unexpected transaction responses").into()),
             };
         }
     }

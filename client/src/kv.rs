@@ -3,7 +3,6 @@
 use std::str;
 
 use bytes::Bytes;
-use holdfast_proto::etcd::etcdserverpb::kv_client::KvClient;
 use holdfast_proto::etcd::etcdserverpb::range_request::{SortOrder, SortTarget};
 use holdfast_proto::etcd::etcdserverpb::{
     self as wire, CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -11,10 +10,9 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_proto::etcd::mvccpb;
 use serde::de::DeserializeOwned;
-use tonic::transport::Channel;
 
-use crate::client::{Client, MAX_MESSAGE_BYTES};
-use crate::error::Error;
+use crate::client::Client;
+use crate::error::{self, Error};
 use crate::keys::{Keys, bytes};
 use crate::types::{LeaseId, Revision};
 
@@ -59,7 +57,7 @@ impl KeyValue {
     /// # Errors
     /// [`InvalidValue`](crate::ErrorKind::InvalidValue) if it is not UTF-8.
     pub fn key_str(&self) -> Result<&str, Error> {
-        str::from_utf8(&self.key).map_err(|error| Error::invalid_value(&self.key, error))
+        str::from_utf8(&self.key).map_err(|error| error::invalid_value(&self.key, error))
     }
 
     /// Returns the value as a string.
@@ -67,7 +65,7 @@ impl KeyValue {
     /// # Errors
     /// [`InvalidValue`](crate::ErrorKind::InvalidValue) if it is not UTF-8.
     pub fn value_str(&self) -> Result<&str, Error> {
-        str::from_utf8(&self.value).map_err(|error| Error::invalid_value(&self.key, error))
+        str::from_utf8(&self.value).map_err(|error| error::invalid_value(&self.key, error))
     }
 
     /// Deserializes the value from JSON.
@@ -75,7 +73,7 @@ impl KeyValue {
     /// # Errors
     /// [`InvalidValue`](crate::ErrorKind::InvalidValue) if deserialization fails.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        serde_json::from_slice(&self.value).map_err(|error| Error::invalid_value(&self.key, error))
+        serde_json::from_slice(&self.value).map_err(|error| error::invalid_value(&self.key, error))
     }
 }
 
@@ -366,8 +364,7 @@ impl Client {
     ) -> Result<PutResponse, Error> {
         let mut request = put_request(bytes(key), bytes(value), options);
         self.namespace.prefix_key(&mut request.key);
-        let put = |channel, request| async move { kv(channel).put(request).await };
-        let mut response = self.write(request, put).await?;
+        let mut response = self.call(request).await?;
         self.namespace.strip(&mut response.prev_kv);
         Ok(PutResponse::from_wire(revision(&response.header), response))
     }
@@ -413,8 +410,7 @@ impl Client {
         let mut request = delete_request(keys.into(), options);
         self.namespace
             .prefix_range(&mut request.key, &mut request.range_end);
-        let delete = |channel, request| async move { kv(channel).delete_range(request).await };
-        let mut response = self.write(request, delete).await?;
+        let mut response = self.call(request).await?;
         self.namespace.strip(&mut response.prev_kvs);
         Ok(DeleteResponse::from_wire(
             revision(&response.header),
@@ -440,23 +436,16 @@ impl Client {
             revision: at.get(),
             physical: false,
         };
-        let compact = |channel, request| async move { kv(channel).compact(request).await };
-        self.write(request, compact).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     pub(crate) async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse, Error> {
         self.namespace
             .prefix_range(&mut request.key, &mut request.range_end);
-        let range = |channel, request| async move { kv(channel).range(request).await };
-        let mut response = self.read(request, range).await?;
+        let mut response = self.call(request).await?;
         self.namespace.strip(&mut response.kvs);
         Ok(response)
     }
-}
-
-/// Returns the KV service client for a channel.
-pub(crate) fn kv(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 pub(crate) fn range_request(keys: Keys, options: ListOptions) -> RangeRequest {

@@ -3,19 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream;
-use holdfast_proto::etcd::etcdserverpb::lease_client::LeaseClient;
 use holdfast_proto::etcd::etcdserverpb::{
-    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
-    LeaseRevokeRequest, LeaseTimeToLiveRequest,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest,
+    LeaseTimeToLiveRequest,
 };
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use tonic::transport::Channel;
-use tonic::{Request, Response, Status};
 
-use crate::client::{Client, MAX_MESSAGE_BYTES};
-use crate::error::{Error, ErrorKind};
+use crate::client::Client;
+use crate::error::{self, Error, ErrorKind};
 use crate::task::Task;
 use crate::types::LeaseId;
 
@@ -97,9 +93,8 @@ impl Client {
             ttl: i64::try_from(ttl_seconds).unwrap_or(i64::MAX),
             id: 0,
         };
-        let grant = |channel, request| async move { leases(channel).lease_grant(request).await };
-        let response = self.write(request, grant).await?;
-        let id = LeaseId::new(response.id).ok_or_else(|| Error::protocol("missing lease ID"))?;
+        let response = self.call(request).await?;
+        let id = LeaseId::new(response.id).ok_or_else(|| error::protocol("missing lease ID"))?;
         Ok((id, seconds(response.ttl)))
     }
 
@@ -109,8 +104,7 @@ impl Client {
     /// [`ErrorKind::LeaseNotFound`] if the lease does not exist; see [`Error`] for the rest.
     pub async fn lease_revoke(&self, id: LeaseId) -> Result<(), Error> {
         let request = LeaseRevokeRequest { id: id.get() };
-        let revoke = |channel, request| async move { leases(channel).lease_revoke(request).await };
-        self.write(request, revoke).await.map(drop)
+        self.call(request).await.map(drop)
     }
 
     /// Renews a lease once and returns its new TTL.
@@ -119,7 +113,7 @@ impl Client {
     /// [`ErrorKind::LeaseNotFound`] if the lease does not exist; see [`Error`] for the rest.
     pub async fn lease_keep_alive(&self, id: LeaseId) -> Result<Duration, Error> {
         let request = LeaseKeepAliveRequest { id: id.get() };
-        let response = self.read(request, keep_alive).await?;
+        let response = self.call(request).await?;
         if response.ttl <= 0 {
             return Err(not_found(id));
         }
@@ -135,9 +129,7 @@ impl Client {
             id: id.get(),
             keys: true,
         };
-        let send =
-            |channel, request| async move { leases(channel).lease_time_to_live(request).await };
-        let response = self.read(request, send).await?;
+        let response = self.call(request).await?;
         if response.ttl < 0 {
             return Err(not_found(id));
         }
@@ -164,8 +156,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn leases(&self) -> Result<Vec<LeaseId>, Error> {
-        let send = |channel, request| async move { leases(channel).lease_leases(request).await };
-        let response = self.read(LeaseLeasesRequest {}, send).await?;
+        let response = self.call(LeaseLeasesRequest {}).await?;
         Ok(response
             .leases
             .iter()
@@ -263,24 +254,8 @@ async fn renew(client: Client, id: LeaseId, mut ttl: Duration, expiry: watch::Se
     }
 }
 
-/// Sends one keep-alive on a dedicated stream.
-async fn keep_alive(
-    channel: Channel,
-    request: Request<LeaseKeepAliveRequest>,
-) -> Result<Response<LeaseKeepAliveResponse>, Status> {
-    let request = request.map(|message| stream::iter([message]));
-    let responses = leases(channel).lease_keep_alive(request).await?;
-    let response = responses.into_inner().message().await?;
-    let response = response.ok_or_else(|| Status::unavailable("the server closed the stream"))?;
-    Ok(Response::new(response))
-}
-
 fn not_found(id: LeaseId) -> Error {
     Error::new(ErrorKind::LeaseNotFound, format!("lease {id} not found"))
-}
-
-fn leases(channel: Channel) -> LeaseClient<Channel> {
-    LeaseClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
 fn seconds(count: i64) -> Duration {

@@ -28,6 +28,7 @@
 //! | reconcile desired and actual state | [`Controller`] |
 //! | distributed locks and leader election | [`Client::lock`], [`campaign`](Client::campaign) |
 //! | ephemeral keys | [`Client::lease`] |
+//! | run on a store in the same process | [`Client::embedded`] |
 //! | TLS, credentials, timeouts | [`Options`], [`Client::from_env`] |
 //! | cluster administration | [`Client::member_list`], [`status`](Client::status), [`snapshot`](Client::snapshot), [`user_add`](Client::user_add) |
 //! | Kubernetes objects | `kube` (feature `kube`): a `kube::Client` with failover between members |
@@ -52,12 +53,12 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod auth;
-mod balancer;
 mod cache;
 mod client;
 mod cluster;
 mod controller;
 mod election;
+mod embedded;
 mod env;
 mod error;
 mod json;
@@ -70,8 +71,7 @@ mod lock;
 mod name_queue;
 mod namespace;
 mod options;
-mod session;
-mod stream;
+mod remote;
 mod task;
 mod txn;
 mod types;
@@ -83,7 +83,7 @@ pub use client::Client;
 pub use cluster::{Alarm, AlarmType, HashKv, Member, Status};
 pub use controller::{Action, Controller, Failure, Item, Metrics};
 pub use election::Leaders;
-pub use error::{Error, ErrorKind, Outcome};
+pub use holdfast_api::{Error, ErrorKind, Outcome};
 pub use json::Entry;
 pub use keys::Keys;
 #[cfg(feature = "kube")]

@@ -11,7 +11,7 @@ use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use tokio::time::sleep;
 
 use crate::client::Client;
-use crate::error::{Error, ErrorKind};
+use crate::error::{self, Error, ErrorKind};
 use crate::keys::{Keys, bytes};
 use crate::kv::{ListOptions, Order, PutOptions, range_request, revision};
 use crate::lease::Lease;
@@ -126,7 +126,7 @@ impl Client {
         let key = Bytes::from([prefix, id.as_bytes()].concat());
         tokio::select! {
             token = self.wait_for_turn(prefix, &key, &value, lease.id()) => Ok((key, token?)),
-            () = lease.lost() => Err(Error::lease_lost()),
+            () = lease.lost() => Err(error::lease_lost()),
         }
     }
 
@@ -180,7 +180,7 @@ impl Client {
             [OpResponse::Get(own), OpResponse::Get(first)] if !own.kvs.is_empty() => {
                 (own.kvs[0].create_revision, first)
             }
-            _ => return Err(Error::protocol("unexpected transaction responses")),
+            _ => return Err(error::protocol("unexpected transaction responses")),
         };
         let is_first = first.kvs.first().is_some_and(|kv| kv.key == *key);
         Ok((token, is_first))
@@ -206,7 +206,7 @@ impl Client {
         // The lease may have expired in the meantime, deleting the key.
         match self.get(key.clone()).await? {
             Some(kv) if kv.create_revision == token => Ok(()),
-            _ => Err(Error::lease_lost()),
+            _ => Err(error::lease_lost()),
         }
     }
 }
@@ -256,7 +256,7 @@ impl Lock {
         let response = self.client.txn(Txn::new().when(self.held()).and_then(put));
         match response.await {
             Ok(response) if response.succeeded => Ok(()),
-            Ok(_) => Err(Error::lease_lost()),
+            Ok(_) => Err(error::lease_lost()),
             Err(error) => Err(map_lease_not_found(error)),
         }
     }
@@ -274,7 +274,7 @@ impl Lock {
 /// Maps "lease not found" to [`ErrorKind::LeaseLost`].
 fn map_lease_not_found(error: Error) -> Error {
     match error.kind() {
-        ErrorKind::LeaseNotFound => Error::lease_lost(),
+        ErrorKind::LeaseNotFound => error::lease_lost(),
         _ => error,
     }
 }

@@ -6,11 +6,11 @@ use holdfast_proto::etcd::etcdserverpb::response_op::Response;
 use holdfast_proto::etcd::etcdserverpb::{self as wire, RequestOp, TxnRequest};
 
 use crate::client::Client;
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::keys::{Keys, bytes};
 use crate::kv::{
     DeleteOptions, DeleteResponse, KeyValue, List, ListOptions, PutOptions, PutResponse,
-    delete_request, kv, put_request, range_request, revision,
+    delete_request, put_request, range_request, revision,
 };
 use crate::types::{LeaseId, Revision};
 
@@ -62,12 +62,6 @@ impl Txn {
     pub fn or_else(mut self, op: Op) -> Txn {
         self.request.failure.push(op.0);
         self
-    }
-
-    /// Returns whether both branches are read-only.
-    fn is_read(&self) -> bool {
-        let mut ops = self.request.success.iter().chain(&self.request.failure);
-        ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
     }
 }
 
@@ -269,7 +263,7 @@ impl TxnResponse {
                 Some(Response::ResponseTxn(txn)) => {
                     OpResponse::Txn(TxnResponse::from_wire(revision, txn)?)
                 }
-                None => return Err(Error::protocol("missing response for an operation")),
+                None => return Err(error::protocol("missing response for an operation")),
             })
         });
         Ok(TxnResponse {
@@ -287,13 +281,7 @@ impl Client {
     /// After [`Outcome::Unknown`](crate::Outcome::Unknown) the transaction may have been applied. A failed condition is not an error.
     pub async fn txn(&self, mut txn: Txn) -> Result<TxnResponse, Error> {
         self.namespace.prefix_txn(&mut txn.request);
-        let send = |channel, request| async move { kv(channel).txn(request).await };
-        let response = if txn.is_read() {
-            self.read(txn.request, send).await
-        } else {
-            self.write(txn.request, send).await
-        };
-        let mut response = response?;
+        let mut response = self.call(txn.request).await?;
         self.namespace.strip_txn(&mut response);
         TxnResponse::from_wire(revision(&response.header), response)
     }
@@ -302,6 +290,12 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl Txn {
+        fn is_read(&self) -> bool {
+            holdfast_api::Request::from(self.request.clone()).is_idempotent()
+        }
+    }
 
     #[test]
     fn transaction_is_read_only_if_no_branch_writes() {

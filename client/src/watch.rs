@@ -10,27 +10,23 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_api::{Batch, WatchError, Watcher};
 use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
 use holdfast_proto::etcd::etcdserverpb::{RangeRequest, ResponseHeader, WatchCreateRequest};
 use holdfast_proto::etcd::mvccpb;
 use holdfast_proto::etcd::mvccpb::event::EventType as WireType;
-use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tokio::time::sleep;
 
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, Outcome};
+use crate::error::{self, Error, ErrorKind, Outcome};
 use crate::keys::Keys;
 use crate::kv::{KeyValue, ListOptions, range_request, revision};
-use crate::stream::{Batch, Stream, StreamError};
 use crate::types::Revision;
 
 /// The first reconnect is immediate. If the stream fails again without delivering anything, the backoff starts at this
 /// value and doubles.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-
-/// The timeout for a member to accept a watch.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of keys per page when listing the state. Each page has its own timeout, so the total size is unbounded.
 /// If a page is too large or too slow, the next attempt uses a smaller one.
@@ -177,7 +173,8 @@ impl Event {
 ///
 /// - Every event is delivered exactly once and in order, despite connection and member failures. If that is impossible,
 ///   the watch delivers the current state and the reason instead.
-/// - At most a few MiB are buffered ahead of the consumer.
+/// - At most a few MiB are buffered ahead of the consumer. The watches of a client share one stream, and a slow consumer
+///   delays no other.
 /// - Dropping the watch cancels it.
 pub struct Watch {
     cursor: Cursor,
@@ -189,12 +186,12 @@ pub struct Watch {
 /// The connection state. It is stored here so that a reconnect continues if the future of `recv` is dropped.
 enum Connection {
     Connecting(Pin<Box<dyn Future<Output = Result<Step, Error>> + Send>>),
-    Watching(Box<Stream>),
+    Watching(Box<dyn Watcher>),
 }
 
 /// The result of a connection attempt.
 enum Step {
-    Opened(Box<Stream>),
+    Opened(Box<dyn Watcher>),
     Listed(Listed),
 }
 
@@ -215,6 +212,8 @@ struct Cursor {
     /// Everything up to this revision has been delivered, so the store must have reached it.
     reached: i64,
     cluster: u64,
+    /// The compact revision, as far as it is known.
+    compacted: i64,
     /// The last delivered event.
     last: Option<LastEvent>,
     /// Set if the full state must be delivered before any further events.
@@ -358,6 +357,18 @@ impl Watch {
                 }
                 Connection::Watching(stream) => match ready!(stream.poll_next(context)) {
                     Ok(mut batch) => {
+                        // A watcher starts at a revision that was already delivered.
+                        let (reached, is_progress) = (self.cursor.reached, batch.events.is_empty());
+                        batch.events.retain(|event| {
+                            event
+                                .kv
+                                .as_ref()
+                                .is_some_and(|kv| kv.mod_revision > reached)
+                        });
+                        if batch.events.is_empty() && !is_progress {
+                            continue;
+                        }
+                        batch.revision = batch.revision.max(reached);
                         for event in &mut batch.events {
                             let kvs = event.kv.iter_mut().chain(&mut event.prev_kv);
                             self.cursor.client.namespace.strip(kvs);
@@ -377,8 +388,8 @@ impl Watch {
                             revision = self.cursor.reached,
                             "reconnecting watch: {end:?}"
                         );
-                        if let StreamError::Compacted = end {
-                            self.cursor.resync = Some(ResyncReason::Compacted);
+                        if let WatchError::Compacted(revision) = end {
+                            self.cursor.on_compacted(revision);
                         }
                         self.reconnect();
                     }
@@ -424,6 +435,7 @@ impl Cursor {
             options,
             reached: 0,
             cluster: 0,
+            compacted: 1,
             last: None,
             resync: None,
         }
@@ -438,6 +450,7 @@ impl Cursor {
         });
         self.reached = listed.revision;
         self.cluster = listed.cluster;
+        self.compacted = 1;
         self.resync = None;
     }
 
@@ -457,7 +470,7 @@ impl Cursor {
         if self.resync.is_none()
             && let Ok(stream) = self.open().await
         {
-            return Ok(Step::Opened(Box::new(stream)));
+            return Ok(Step::Opened(stream));
         }
         self.reconnect(Duration::ZERO).await
     }
@@ -485,27 +498,27 @@ impl Cursor {
         if !self.has_same_history().await? {
             return self.list(ResyncReason::HistoryReplaced).await;
         }
-        match self.open().await {
-            Ok(stream) => Ok(Step::Opened(Box::new(stream))),
-            Err(StreamError::Compacted) => self.list(ResyncReason::Compacted).await,
-            Err(StreamError::Rpc(status)) => Err(Error::from_status(&status)),
-            Err(StreamError::Canceled(reason)) => Err(self.cancel_error(reason)),
+        let mut cursor = self.clone();
+        while cursor.resync.is_none() {
+            match cursor.open().await {
+                Ok(stream) => return Ok(Step::Opened(stream)),
+                Err(WatchError::Compacted(revision)) => cursor.on_compacted(revision),
+                Err(WatchError::Failed(error)) => return Err(error),
+            }
         }
+        self.list(ResyncReason::Compacted).await
     }
 
-    /// Classifies the server's reason for canceling a watch.
-    fn cancel_error(&self, message: String) -> Error {
-        if message.is_empty() || self.client.session.is_token_expired(&message) {
-            Error::new(ErrorKind::Unavailable, message)
-        } else if message.ends_with("permission denied") {
-            Error::from_status(&Status::permission_denied(message))
-        } else {
-            Error::from_status(&Status::invalid_argument(message))
+    /// Records that a watcher could not start before `revision`. Events are lost only if it needed them.
+    fn on_compacted(&mut self, revision: i64) {
+        if revision > self.reached + 1 || revision <= self.compacted {
+            self.resync = Some(ResyncReason::Compacted);
         }
+        self.compacted = revision;
     }
 
-    /// Opens a stream on the next member.
-    async fn open(&self) -> Result<Stream, StreamError> {
+    /// Creates a watcher.
+    async fn open(&self) -> Result<Box<dyn Watcher>, WatchError> {
         let (mut key, mut range_end) = self.keys.clone().into_wire();
         self.client.namespace.prefix_range(&mut key, &mut range_end);
         let no_put = self.options.no_put.then_some(FilterType::Noput);
@@ -513,25 +526,16 @@ impl Cursor {
         let create = WatchCreateRequest {
             key,
             range_end,
-            start_revision: self.reached + 1,
+            // Not the next revision, if possible: etcd sends no progress notification to any watcher of a stream while
+            // one of them starts in the future.
+            start_revision: self.reached + i64::from(self.compacted > self.reached),
             progress_notify: true,
             filters: no_put.into_iter().chain(no_delete).map(i32::from).collect(),
             prev_kv: self.options.prev_kv,
             watch_id: 0,
             fragment: true,
         };
-        let member = self.client.members.next(Instant::now());
-        let session = &self.client.session;
-        let open_timeout = OPEN_TIMEOUT.min(self.client.request_timeout);
-        let opened = Stream::open(&member.channel(), session, &create, open_timeout).await;
-        match &opened {
-            Err(StreamError::Rpc(status)) => {
-                member.reset_channel_if_dead(status);
-                member.record_failure(Instant::now());
-            }
-            _ => member.record_success(),
-        }
-        opened
+        self.client.backend.watch(create).await
     }
 
     /// Returns whether the cluster still has the delivered history. A restored cluster can have the same ID, so the
@@ -563,7 +567,7 @@ impl Cursor {
         };
         let response = self.client.range(request).await?;
         let header = response.header;
-        let header = header.ok_or_else(|| Error::protocol("missing response header"))?;
+        let header = header.ok_or_else(|| error::protocol("missing response header"))?;
         let has_last = last.is_none_or(|last| match response.kvs.first() {
             Some(kv) => last.is_put && kv.mod_revision == last.revision,
             None => !last.is_put,

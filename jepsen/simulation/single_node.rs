@@ -21,11 +21,8 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
 use holdfast_state::wal::Wal;
 use holdfast_state::{StateEngine, StateMachine, StoreError};
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::storage::data_dir::BootIds;
-use holdfast_store::internal::storage::peer_progress::PeerProgressStore;
-use holdfast_store::internal::transport::Inbound;
-use holdfast_store::internal::transport::handshake::Handshaker;
+use holdfast_store::Store;
+use holdfast_store::simulation::{BootIds, Handshaker, Inbound, PeerProgressStore};
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -340,7 +337,7 @@ impl World {
     }
 
     /// Returns whether the fault has triggered, which ends the incarnation.
-    fn has_triggered(&mut self, fault: Fault, armed: &mut Armed, node: Option<&Node>) -> bool {
+    fn has_triggered(&mut self, fault: Fault, armed: &mut Armed, node: Option<&Store>) -> bool {
         let steps = self.simulation.trace().steps;
         let passed = steps - armed.steps;
         match fault {
@@ -384,14 +381,14 @@ impl World {
         );
         let parts = node::Parts {
             member: MEMBER,
-            bootstrap_mode: holdfast_store::internal::raft::BootstrapMode::New([MEMBER].into()),
+            bootstrap_mode: holdfast_store::simulation::BootstrapMode::New([MEMBER].into()),
             disk: environment::disk(self.disk.clone(), self.mutant, &self.syncs),
             engine: Arc::clone(&self.engine),
             log_options,
             store_options,
             max_feature_level: holdfast_state::FEATURE_LEVEL,
             settings,
-            transport: Arc::new(holdfast_store::internal::transport::SingleNodeTransport),
+            transport: Arc::new(holdfast_store::simulation::SingleNodeTransport),
             inbound,
             handshaker: Arc::new(handshaker),
             on_quarantine: Box::new(|_| {}),
@@ -418,7 +415,7 @@ impl World {
     }
 
     /// Checks that a restarted node is consistent with all earlier responses.
-    fn after_start(&mut self, node: &Node, boot: &Boot) -> Result<(), Violation> {
+    fn after_start(&mut self, node: &Store, boot: &Boot) -> Result<(), Violation> {
         let _entered = self.simulation.enter();
         let view = node.reader().view();
         self.simulation
@@ -444,7 +441,7 @@ impl World {
         clients::compare(node.reader(), &self.shared, &mut self.rng)
     }
 
-    fn load(&self, group: TaskGroup, node: &Node) {
+    fn load(&self, group: TaskGroup, node: &Store) {
         for _ in 0..CLIENTS {
             let client = clients::Client {
                 node: node.clone(),
@@ -486,7 +483,12 @@ impl World {
     }
 
     /// Ends an incarnation with its fault, after recording what was visible.
-    fn end(&mut self, group: TaskGroup, fault: Fault, node: Option<Node>) -> Result<(), Violation> {
+    fn end(
+        &mut self,
+        group: TaskGroup,
+        fault: Fault,
+        node: Option<Store>,
+    ) -> Result<(), Violation> {
         if let Some(node) = &node {
             let _entered = self.simulation.enter();
             clients::observe(node.reader(), &self.shared)?;
@@ -523,7 +525,7 @@ impl World {
     }
 
     /// Shuts the node down gracefully under load, and checks that nothing is left to replay.
-    fn stop(&mut self, group: TaskGroup, node: &Node) -> Result<(), Violation> {
+    fn stop(&mut self, group: TaskGroup, node: &Store) -> Result<(), Violation> {
         let stopping = node.clone();
         let is_stopped = Arc::new(Mutex::new(false));
         let stopped = Arc::clone(&is_stopped);

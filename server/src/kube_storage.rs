@@ -1,4 +1,4 @@
-//! Implements the API server's [`Storage`] trait for a [`Node`].
+//! Implements the API server's [`Storage`] trait for a [`Store`].
 
 use std::ops::Range;
 use std::pin::pin;
@@ -13,35 +13,23 @@ use holdfast_apiserver::storage::{
     Compare, Event, KeyRange, KeyValue, KeyVersion, Op, PAGE_BYTES, RangeRequest, RangeResponse,
     Snapshot, Storage, StorageError, Txn, WatchClosed, WatchRequest, WatchResponse, Watcher,
 };
+use holdfast_etcd::registry_guard;
 use holdfast_proto::command::command;
 use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use holdfast_proto::etcd::{etcdserverpb, mvccpb};
 use holdfast_state::{CommandResponse, Record, RequestError, StoreError, View};
-use holdfast_store::internal::auth::registry_guard;
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::NodeError;
-use holdfast_store::internal::watch;
-use holdfast_store::internal::watch::{Create, LocalWatcher, WatchUpdate};
-use prost::Message as _;
-
-use crate::config::Config;
+use holdfast_store::request::{InvalidRequest, NodeError, RequestContext};
+use holdfast_store::watch::{Create, LocalWatcher, WatchUpdate};
+use holdfast_store::{Store, watch};
 
 /// The storage of the Kubernetes API.
 pub(crate) struct NodeStorage {
-    node: Node,
-    /// The timeout of one proposal or read barrier.
-    request_timeout: Duration,
-    /// The maximum encoded size of a transaction.
-    max_request_bytes: usize,
+    store: Store,
 }
 
 impl NodeStorage {
-    pub(crate) fn new(node: Node, config: &Config) -> Self {
-        Self {
-            node,
-            request_timeout: config.store.request_timeout,
-            max_request_bytes: config.store.max_request_bytes,
-        }
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store }
     }
 
     /// Converts the errors of a read. A read error of the database stops the member.
@@ -50,7 +38,7 @@ impl NodeStorage {
         result: Result<Result<T, RequestError>, StoreError>,
     ) -> Result<T, StorageError> {
         let result = result.map_err(|error| {
-            self.node
+            self.store
                 .stop_with_error(format!("an object cannot be read: {error}"));
             StorageError::Unreadable
         })?;
@@ -60,7 +48,7 @@ impl NodeStorage {
     /// Fails if another program, such as kube-apiserver, owns the keys under `/registry/`.
     pub(crate) fn check_ownership(&self) -> Result<(), String> {
         let snapshot = self.snapshot();
-        if registry_guard::is_set(view(&snapshot)) {
+        if registry_guard::MARKER.is_set(view(&snapshot)) {
             return Ok(());
         }
         let first = |prefix: &'static str| {
@@ -105,7 +93,7 @@ fn to_range(request: &RangeRequest) -> etcdserverpb::RangeRequest {
 
 impl Storage for NodeStorage {
     fn snapshot(&self) -> Snapshot {
-        let view = self.node.reader().view();
+        let view = self.store.reader().view();
         Snapshot {
             revision: view.revision,
             compact_revision: view.compact_revision,
@@ -118,7 +106,10 @@ impl Storage for NodeStorage {
         snapshot: &Snapshot,
         request: &RangeRequest,
     ) -> Result<RangeResponse, StorageError> {
-        let response = self.node.reader().range(view(snapshot), &to_range(request));
+        let response = self
+            .store
+            .reader()
+            .range(view(snapshot), &to_range(request));
         let response = self.check_read(response)?;
         Ok(RangeResponse {
             records: Box::new(response.records.into_iter().map(from_record)),
@@ -131,7 +122,7 @@ impl Storage for NodeStorage {
         snapshot: &Snapshot,
         request: &RangeRequest,
     ) -> Result<Vec<KeyValue>, StorageError> {
-        let reader = self.node.reader();
+        let reader = self.store.reader();
         let is_past = ![0, snapshot.revision].contains(&request.revision);
         let pin = is_past.then(|| reader.pin(request.revision)).transpose();
         let pin = self.check_read(Ok(pin))?;
@@ -159,8 +150,8 @@ impl Storage for NodeStorage {
         Box::pin(async {
             // Yield, so that requests that arrived together share one ReadIndex round trip.
             tokio::task::yield_now().await;
-            let ctx = RequestContext::new(self.request_timeout);
-            self.node.read_barrier(&ctx).await.map_err(from_node_error)
+            let ctx = self.store.context();
+            self.store.read_barrier(&ctx).await.map_err(from_node_error)
         })
     }
 
@@ -172,7 +163,7 @@ impl Storage for NodeStorage {
         Box::pin(async move {
             let marker = registry_guard::KEY.as_bytes();
             let is_object = |op: &Op| matches!(op, Op::Put { key, .. } if key.starts_with(OBJECT_PREFIX.as_bytes()));
-            if self.node.reader().view().index.revisions(marker).is_none()
+            if self.store.reader().view().index.revisions(marker).is_none()
                 && txn.ops.iter().any(is_object)
             {
                 self.check_ownership().map_err(StorageError::Internal)?;
@@ -187,18 +178,16 @@ impl Storage for NodeStorage {
                 success: txn.ops.into_iter().map(to_request_op).collect(),
                 failure: Vec::new(),
             };
-            if request.encoded_len() > self.max_request_bytes {
-                return Err(StorageError::TooLarge);
-            }
             let ctx = RequestContext {
                 author,
-                ..RequestContext::new(self.request_timeout)
+                has_relaxed_limits: true,
+                ..self.store.context()
             };
             // Yield, so that requests that arrived together share one log entry. Otherwise the first ones would each get
             // an entry while this thread still works on the others.
             tokio::task::yield_now().await;
             match self
-                .node
+                .store
                 .propose(&ctx, command::Op::Txn(request))
                 .await
                 .map_err(from_node_error)?
@@ -224,14 +213,19 @@ impl Storage for NodeStorage {
             prev_kv: request.with_prev_value,
             ..Create::new(range, request.start_revision)
         };
-        Box::new(NodeWatcher(LocalWatcher::new(self.node.hub(), create)))
+        Box::new(NodeWatcher(LocalWatcher::new(self.store.hub(), create)))
     }
 
     fn grant_lease(&self, id: i64, ttl: i64) -> BoxFuture<'_, Result<i64, StorageError>> {
         Box::pin(async move {
             let op = command::Op::LeaseGrant(etcdserverpb::LeaseGrantRequest { ttl, id });
-            let ctx = RequestContext::new(self.request_timeout);
-            match self.node.propose(&ctx, op).await.map_err(from_node_error)? {
+            let ctx = self.store.context();
+            match self
+                .store
+                .propose(&ctx, op)
+                .await
+                .map_err(from_node_error)?
+            {
                 CommandResponse::LeaseGrant(response) => Ok(response.id),
                 _ => Err(StorageError::Unreadable),
             }
@@ -239,12 +233,12 @@ impl Storage for NodeStorage {
     }
 
     fn lease_exists(&self, id: i64) -> bool {
-        self.node.reader().leases().lease_ttl(id).is_some()
+        self.store.reader().leases().lease_ttl(id).is_some()
     }
 
     fn previous_value(&self, key: &[u8], revision: i64) -> Result<Option<Encoded>, StorageError> {
         let previous = self
-            .node
+            .store
             .reader()
             .previous(key, revision)
             .map_err(|_| StorageError::Unreadable)?;
@@ -258,7 +252,7 @@ impl Storage for NodeStorage {
         visit: &mut dyn FnMut(KeyVersion) -> bool,
     ) -> Result<(), StorageError> {
         let result = self
-            .node
+            .store
             .reader()
             .versions(key, max_revision, &mut |version| {
                 visit(KeyVersion {
@@ -269,30 +263,30 @@ impl Storage for NodeStorage {
                 })
             });
         result.map_err(|error| {
-            self.node
+            self.store
                 .stop_with_error(format!("a history cannot be read: {error}"));
             StorageError::Unreadable
         })
     }
 
     fn is_leader(&self) -> bool {
-        self.node.status().is_leader
+        self.store.status().is_leader
     }
 
     fn has_leader(&self) -> bool {
-        self.node.status().has_leader
+        self.store.status().has_leader
     }
 
     fn cut_off(&self) -> tokio::sync::watch::Receiver<bool> {
-        self.node.cut_off()
+        self.store.cut_off()
     }
 
     fn now(&self) -> i64 {
-        i64::try_from(self.node.wall_ms() / 1000).unwrap_or(i64::MAX)
+        i64::try_from(self.store.wall_ms() / 1000).unwrap_or(i64::MAX)
     }
 
     fn monotonic_now(&self) -> Duration {
-        self.node.now()
+        self.store.now()
     }
 }
 
@@ -442,7 +436,10 @@ fn from_node_error(error: NodeError) -> StorageError {
         NodeError::Rejected(RequestError::FutureRevision { requested, current }) => {
             StorageError::FutureRevision { requested, current }
         }
-        NodeError::Rejected(_) | NodeError::Store(_) => StorageError::Internal(error.to_string()),
+        NodeError::Invalid(InvalidRequest::TooLarge) => StorageError::TooLarge,
+        NodeError::Invalid(_) | NodeError::Rejected(_) | NodeError::Store(_) => {
+            StorageError::Internal(error.to_string())
+        }
         NodeError::TooManyRequests => StorageError::TooManyRequests,
         NodeError::NoSpace => StorageError::NoSpace,
         NodeError::UnsupportedByCluster => StorageError::Unsupported(error.to_string()),

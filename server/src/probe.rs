@@ -158,7 +158,7 @@ pub(crate) fn id_of(status: &StatusResponse) -> u64 {
 
 /// Describes a connection error in terms of these flags.
 pub(crate) fn describe_connect_error(error: &io::Error) -> String {
-    let message = holdfast_store::internal::types::error_chain(error);
+    let message = holdfast_api::error_chain(error);
     // The name of the TLS alert.
     if message.contains("CertificateRequired") {
         return "the server requires a client certificate: pass one with --cert and --key"

@@ -3,11 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use holdfast_api::error_chain;
 use holdfast_state::{CommandResponse, RequestError};
+
+use crate::validation::InvalidRequest;
 
 /// The error of a request to the node. Each variant states whether a write may have happened, for callers that retry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
+    /// The request is invalid. It was not proposed.
+    #[error(transparent)]
+    Invalid(#[from] InvalidRequest),
     /// The command was committed, but rejected when it was applied. Nothing changed.
     #[error(transparent)]
     Rejected(#[from] RequestError),
@@ -93,6 +99,10 @@ pub struct NodeStatus {
     pub committed_index: u64,
     /// The applied index.
     pub applied_index: u64,
+    /// The size of the database in bytes, which the quota limits.
+    pub db_size: u64,
+    /// The part of that size that a defragmentation would keep.
+    pub db_size_in_use: u64,
     /// The number of leader changes seen since startup.
     pub leader_changes: u64,
     /// The number of commands that were rejected before they reached the log, or whose outcome is unknown.
@@ -144,16 +154,4 @@ pub struct LeaseTtlStatus {
     pub granted_ttl: i64,
     /// The remaining TTL.
     pub remaining: Duration,
-}
-
-/// Formats an error and its sources as one line.
-pub fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut message = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        message.push_str(": ");
-        message.push_str(&error.to_string());
-        source = error.source();
-    }
-    message
 }

@@ -8,6 +8,7 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use holdfast_state::lease::MAX_TTL;
 use prost::encoding::encoded_len_varint;
 
 /// Why a request is invalid regardless of the state of the store.
@@ -43,6 +44,12 @@ pub enum InvalidRequest {
     /// The transaction writes a key more than once.
     #[error("the transaction writes a key more than once")]
     DuplicateKey,
+    /// The transaction would read this many keys, which is more than [`MAX_TXN_KEYS`].
+    #[error("the transaction reads {0} keys, but only {MAX_TXN_KEYS} are allowed")]
+    TooManyKeys(u64),
+    /// The TTL of a lease is too large.
+    #[error("the TTL of a lease must not exceed {MAX_TTL} seconds")]
+    TtlTooLarge,
 }
 
 /// The maximum number of keys that a transaction may scan. That takes about a second, during which no other write is
@@ -60,7 +67,7 @@ pub fn range(request: &RangeRequest) -> Result<(), InvalidRequest> {
 
 /// Checks a streamed range. Only key order is allowed, whether explicit or implicit. As in etcd, a sort target without
 /// an order is accepted.
-pub fn range_stream(request: &RangeRequest) -> Result<(), InvalidRequest> {
+pub(crate) fn range_stream(request: &RangeRequest) -> Result<(), InvalidRequest> {
     if request.key.is_empty() {
         return Err(InvalidRequest::EmptyKey);
     }
@@ -116,7 +123,7 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), InvalidRequest> 
 
 /// Checks the exact size that a write would have in etcd's log: a one-byte tag, the length and the request, then a
 /// two-byte tag and a header with the request ID. That ID starts with the low bits of the member ID.
-pub fn size(request: usize, member_id: u64, limit: usize) -> Result<(), InvalidRequest> {
+pub(crate) fn size(request: usize, member_id: u64, limit: usize) -> Result<(), InvalidRequest> {
     let id = member_id << 48 | 1 << 47;
     let header = 1 + encoded_len_varint(id);
     let logged = 1 + encoded_len_varint(request as u64) + request + 2 + 1 + header;
@@ -142,7 +149,7 @@ pub fn is_read_only(request: &TxnRequest) -> bool {
 }
 
 /// Returns whether all ranges of a read-only transaction are serializable. This is true if there are none.
-pub fn is_serializable(request: &TxnRequest) -> bool {
+pub(crate) fn is_serializable(request: &TxnRequest) -> bool {
     let mut ops = request.success.iter().chain(&request.failure);
     ops.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
 }
@@ -151,14 +158,9 @@ pub fn is_serializable(request: &TxnRequest) -> bool {
 /// and the log adds two more. Every logged entry must remain decodable on every member.
 const MAX_DEPTH: usize = 32;
 
-/// Returns whether a transaction is nested too deeply to be decoded from the log. This is cheap enough for every
-/// proposal.
-pub(crate) fn is_too_deep(request: &TxnRequest) -> bool {
-    fn exceeds(request: &TxnRequest, depth: usize) -> bool {
-        let mut ops = request.success.iter().chain(&request.failure);
-        depth == 0 || ops.any(|op| matches!(&op.request, Some(Request::RequestTxn(nested)) if exceeds(nested, depth - 1)))
-    }
-    exceeds(request, MAX_DEPTH)
+/// Like [`txn`], but allows any number of operations, and several writes of one key.
+pub(crate) fn relaxed_txn(request: &TxnRequest) -> Result<(), InvalidRequest> {
+    operations(request, usize::MAX, MAX_DEPTH, &mut { MAX_WORK })
 }
 
 /// The maximum number of operations in a transaction, weighted by nesting depth. The encoder visits an operation once

@@ -283,7 +283,7 @@ impl<T> Cache<T> {
                 }
             }
         };
-        match timeout(self.client.request_timeout, catch_up).await {
+        match timeout(self.client.backend.request_timeout(), catch_up).await {
             Ok(view) => view,
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,

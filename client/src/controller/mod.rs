@@ -29,7 +29,7 @@ pub use self::metrics::Metrics;
 use self::work_queue::{Cause, WorkQueue};
 use crate::cache::Cache;
 use crate::client::Client;
-use crate::error::{Error, ErrorKind, chain};
+use crate::error::{self, Error, ErrorKind};
 use crate::lock::{Lock, key_prefix};
 use crate::name_queue::NameQueue;
 
@@ -355,7 +355,7 @@ impl<D, A> Runner<D, A> {
         tracing::info!("controller {} acquired leadership", self.name);
         let result = tokio::select! {
             result = self.process_queue(&lock, reconcile, shutdown) => result,
-            () = lock.lost() => return Err(Error::lease_lost()),
+            () = lock.lost() => return Err(error::lease_lost()),
         };
         let _ = lock.unlock().await;
         result
@@ -430,7 +430,7 @@ impl<D, A> Runner<D, A> {
         let result = result.unwrap_or_else(|payload| Err(panic_error(&*payload)));
         let has_failed = result.is_err();
         let Action(requeue) = result.unwrap_or_else(|error| {
-            let message = chain("", &*error);
+            let message = holdfast_api::error_chain(&*error);
             tracing::warn!(
                 controller = self.name,
                 attempts,

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, thread};
 
+use holdfast_api::error_chain;
 pub use holdfast_apiserver::faults::{Fault, Faults};
 use holdfast_apiserver::faults::{FaultInjector, SEED_VARIABLE};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::CompactionRequest;
 use holdfast_server::{Config, Running};
-use holdfast_store::internal::raft::node::RequestContext;
-use holdfast_store::internal::types::{NodeError, error_chain};
+use holdfast_store::request::{NodeError, RequestContext};
 
 /// The timeout for all operations. Only a severely overloaded machine reaches it.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -180,7 +180,7 @@ impl Server {
     ///
     /// Panics if the server does not respond.
     pub fn compact(&self) {
-        let node = self.running().node();
+        let node = self.running().store();
         let revision = node.reader().view().revision;
         let request = Op::Compact(CompactionRequest {
             revision,

@@ -10,7 +10,7 @@ use holdfast_testkit::{check, eventually_async};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::servers::{self, Kind};
+use super::servers::on_each_backend;
 
 type Number = Item<u32, u32>;
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -91,9 +91,7 @@ async fn wait_until_converged(client: &Client) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_process_reconciles_and_a_clean_stop_hands_over_to_the_next() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn one_process_reconciles_and_a_clean_stop_hands_over_to_the_next(client: Client) {
     for number in 0..20 {
         let key = format!("numbers/desired/{number}");
         client.put(key, number.to_string()).await.unwrap();
@@ -123,9 +121,7 @@ async fn one_process_reconciles_and_a_clean_stop_hands_over_to_the_next() {
     assert!(leases.is_empty(), "{leases:?}");
 }
 
-#[tokio::test]
-async fn an_undecodable_value_is_not_treated_as_deleted() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn an_undecodable_value_is_not_treated_as_deleted(client: Client) {
     client.put("numbers/desired/a", "7").await.unwrap();
     let process = start(&client);
     wait_until_converged(&client).await;
@@ -141,9 +137,7 @@ async fn an_undecodable_value_is_not_treated_as_deleted() {
     process.ended.await.unwrap().unwrap();
 }
 
-#[tokio::test]
-async fn controller_stops_if_leadership_is_lost_during_shutdown() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn controller_stops_if_leadership_is_lost_during_shutdown(client: Client) {
     client.put("numbers/desired/a", "7").await.unwrap();
     let controller = Controller::new(&client, "numbers").lease_ttl(Duration::from_secs(3));
     let (stop, stopped) = oneshot::channel::<()>();
@@ -167,9 +161,7 @@ async fn controller_stops_if_leadership_is_lost_during_shutdown() {
     ended.unwrap().unwrap();
 }
 
-#[tokio::test]
-async fn deleted_name_is_not_resynced() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn deleted_name_is_not_resynced(client: Client) {
     client.put("numbers/desired/gone", "1").await.unwrap();
     client.put("numbers/desired/kept", "2").await.unwrap();
     let (sender, mut seen) = mpsc::unbounded_channel();
@@ -195,9 +187,7 @@ async fn deleted_name_is_not_resynced() {
     controller.run(reconcile, watch).await.unwrap();
 }
 
-#[tokio::test]
-async fn unreadable_actual_state_is_reported_as_applied() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn unreadable_actual_state_is_reported_as_applied(client: Client) {
     client.put("numbers/desired/a", "7").await.unwrap();
     let (sender, mut delivered) = mpsc::unbounded_channel();
     let reconcile = |mut item: Item<u32, f64>| {
@@ -214,9 +204,7 @@ async fn unreadable_actual_state_is_reported_as_applied() {
     assert_eq!(outcome, Some(Outcome::Applied));
 }
 
-#[tokio::test]
-async fn a_panic_fails_one_reconcile_and_the_error_policy_decides_about_retries() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn a_panic_fails_one_reconcile_and_the_error_policy_decides_about_retries(client: Client) {
     for name in ["panics", "fails", "works"] {
         client
             .put(format!("numbers/desired/{name}"), "1")
@@ -272,9 +260,7 @@ async fn a_panic_fails_one_reconcile_and_the_error_policy_decides_about_retries(
     );
 }
 
-#[tokio::test]
-async fn concurrency_is_bounded_and_a_name_can_requeue_itself() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn concurrency_is_bounded_and_a_name_can_requeue_itself(client: Client) {
     for number in 0..6 {
         client
             .put(format!("numbers/desired/{number}"), "1")
@@ -312,9 +298,7 @@ async fn concurrency_is_bounded_and_a_name_can_requeue_itself() {
     assert_eq!(peak.into_inner(), 2);
 }
 
-#[tokio::test]
-async fn secondary_objects_and_triggers_cause_reconciles() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn secondary_objects_and_triggers_cause_reconciles(client: Client) {
     client.put_json("pages/desired/home", "dark").await.unwrap();
     let themes = client.cache::<u32>("themes/").await.unwrap();
     let children = client.cache::<String>("children/").await.unwrap();
@@ -352,3 +336,14 @@ async fn secondary_objects_and_triggers_cause_reconciles() {
         .unwrap()
         .unwrap();
 }
+
+on_each_backend!(
+    one_process_reconciles_and_a_clean_stop_hands_over_to_the_next,
+    an_undecodable_value_is_not_treated_as_deleted,
+    controller_stops_if_leadership_is_lost_during_shutdown,
+    deleted_name_is_not_resynced,
+    unreadable_actual_state_is_reported_as_applied,
+    a_panic_fails_one_reconcile_and_the_error_policy_decides_about_retries,
+    concurrency_is_bounded_and_a_name_can_requeue_itself,
+    secondary_objects_and_triggers_cause_reconciles,
+);

@@ -1,11 +1,14 @@
-//! The kinds of errors are derived from messages, so both servers must confirm them.
+//! Every backend reports the same kinds of errors. Those of a server are derived from its messages.
 
 use std::error::Error as _;
 use std::time::Duration;
 
-use holdfast_client::{Error, ErrorKind, LeaseId, ListOptions, MemberId, Outcome, Revision};
+use holdfast_client::{
+    Client, Error, ErrorKind, LeaseId, ListOptions, MemberId, Op, Outcome, PutOptions, Revision,
+    Txn,
+};
 
-use super::servers::{self, Kind};
+use super::servers::{self, Kind, on_each_backend};
 
 #[track_caller]
 fn assert_kind<T>(result: Result<T, Error>, kind: ErrorKind) {
@@ -17,8 +20,7 @@ fn assert_kind<T>(result: Result<T, Error>, kind: ErrorKind) {
     );
 }
 
-async fn check_kinds(kind: Kind) {
-    let (_cluster, client) = servers::start(kind, 1).await;
+async fn errors_have_kinds(client: Client) {
     let lease = LeaseId::new(7).unwrap();
     assert_kind(client.lease_revoke(lease).await, ErrorKind::LeaseNotFound);
     assert_kind(
@@ -43,6 +45,36 @@ async fn check_kinds(kind: Kind) {
     assert_kind(read(Revision::FIRST).await, ErrorKind::Compacted);
     assert_kind(read(revision.next()).await, ErrorKind::FutureRevision);
 
+    assert_kind(client.get("").await, ErrorKind::InvalidArgument);
+    assert_kind(client.delete("").await, ErrorKind::InvalidArgument);
+    let twice = Txn::new()
+        .and_then(Op::put("a", "1"))
+        .and_then(Op::put("a", "2"));
+    assert_kind(client.txn(twice).await, ErrorKind::InvalidArgument);
+    let too_many = (0..129).fold(Txn::new(), |txn, key| {
+        txn.and_then(Op::put(key.to_string(), ""))
+    });
+    assert_kind(client.txn(too_many).await, ErrorKind::InvalidArgument);
+    assert_kind(
+        client.lease_grant(Duration::MAX).await,
+        ErrorKind::InvalidArgument,
+    );
+    let leased = PutOptions::new().lease(lease);
+    assert_kind(
+        client.put_with("a", "", leased).await,
+        ErrorKind::LeaseNotFound,
+    );
+    assert_eq!(client.status().await.unwrap().revision, revision);
+}
+
+#[tokio::test]
+async fn an_embedded_store_has_no_users() {
+    let (_store, client) = servers::embed().await;
+    assert_kind(client.user_get("ann").await, ErrorKind::Unimplemented);
+}
+
+async fn check_server_kinds(kind: Kind) {
+    let (_cluster, client) = servers::start(kind, 1).await;
     let mut snapshot = Vec::new();
     assert_eq!(
         client.snapshot(&mut snapshot).await.unwrap(),
@@ -88,11 +120,13 @@ async fn check_kinds(kind: Kind) {
 }
 
 #[tokio::test]
-async fn errors_have_kinds() {
-    check_kinds(Kind::Holdfast).await;
+async fn errors_of_a_server_have_kinds() {
+    check_server_kinds(Kind::Holdfast).await;
 }
 
 #[tokio::test]
 async fn errors_of_etcd_have_the_same_kinds() {
-    check_kinds(Kind::Etcd).await;
+    check_server_kinds(Kind::Etcd).await;
 }
+
+on_each_backend!(errors_have_kinds,);

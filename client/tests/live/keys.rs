@@ -5,16 +5,14 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use holdfast_client::{
-    Compare, DeleteOptions, Error, Keys, Op, OpResponse, PutOptions, Txn, Update,
+    Client, Compare, DeleteOptions, Keys, Op, OpResponse, PutOptions, Txn, Update,
 };
 
-use super::servers::{self, Kind};
+use super::servers::on_each_backend;
 
 const TTL: Duration = Duration::from_secs(600);
 
-#[tokio::test]
-async fn a_namespace_confines_every_request() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn a_namespace_confines_every_request(client: Client) {
     let inner = client.namespace("a/").namespace("b/");
     let mut watch = inner.watch(Keys::all()).await.unwrap();
     let lease = client.lease_grant(TTL).await.unwrap();
@@ -61,9 +59,7 @@ async fn a_namespace_confines_every_request() {
     assert_eq!(client.list(Keys::all()).await.unwrap().count, 3);
 }
 
-#[tokio::test]
-async fn concurrent_updates_are_all_applied_once() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn concurrent_updates_are_all_applied_once(client: Client) {
     let increment = |_| client.update_json("count", |count: Option<u32>| count.unwrap_or(0) + 1);
     let counts = join_all((0..10).map(increment)).await.into_iter();
     let mut counts: Vec<_> = counts.map(|count| count.unwrap().value).collect();
@@ -84,29 +80,36 @@ async fn concurrent_updates_are_all_applied_once() {
     assert_eq!(client.get_json("count").await.unwrap(), Some(stored));
 }
 
-#[tokio::test]
-async fn an_index_follows_its_cache() -> Result<(), Error> {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
-    client.put_json("pods/a", &["red", "blue"]).await?;
-    let pods = client.cache::<Vec<String>>("pods/").await?;
+async fn an_index_follows_its_cache(client: Client) {
+    client.put_json("pods/a", &["red", "blue"]).await.unwrap();
+    let pods = client.cache::<Vec<String>>("pods/").await.unwrap();
     let by_color = pods.index(|colors| {
         assert!(!colors.is_empty(), "a panic affects only this object");
         colors.clone()
     });
     assert_eq!(by_color.names("red"), ["a"]);
-    client.put("pods/empty", "[]").await?;
-    client.put_json("pods/b", &["red"]).await?;
-    pods.at(client.put_json("pods/a", &["blue"]).await?).await?;
+    client.put("pods/empty", "[]").await.unwrap();
+    client.put_json("pods/b", &["red"]).await.unwrap();
+    pods.at(client.put_json("pods/a", &["blue"]).await.unwrap())
+        .await
+        .unwrap();
     assert_eq!(
         [by_color.names("red"), by_color.names("blue")],
         [["b"], ["a"]]
     );
-    client.delete("pods/a").await?;
-    pods.at(client.put("pods/b", "invalid").await?).await?;
+    client.delete("pods/a").await.unwrap();
+    pods.at(client.put("pods/b", "invalid").await.unwrap())
+        .await
+        .unwrap();
     assert!(by_color.get("red").is_empty() && by_color.get("blue").is_empty());
     assert_eq!(
         pods.changes().take(2).collect::<Vec<_>>().await,
         ["b", "empty"]
     );
-    Ok(())
 }
+
+on_each_backend!(
+    a_namespace_confines_every_request,
+    concurrent_updates_are_all_applied_once,
+    an_index_follows_its_cache,
+);

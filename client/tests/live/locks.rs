@@ -9,7 +9,7 @@ use holdfast_client::{Client, ErrorKind, FencingToken, LeaseId, Lock, Op, Txn};
 use holdfast_testkit::eventually_async;
 
 use super::failover::{Count, assert_transient};
-use super::servers::{self, Kind};
+use super::servers::on_each_backend;
 
 const NAME: &str = "locks/one";
 
@@ -74,8 +74,7 @@ impl Holders {
     }
 }
 
-async fn check_lock(kind: Kind) {
-    let (_cluster, client) = servers::start(kind, 1).await;
+async fn lock_is_handed_over_and_reports_its_loss(client: Client) {
     let ttl = Duration::from_secs(5);
     let first = client.lock(NAME, ttl).await.unwrap();
     let waiting = tokio::spawn({
@@ -116,19 +115,7 @@ async fn check_lock(kind: Kind) {
     assert_eq!(error.kind(), ErrorKind::LeaseLost);
 }
 
-#[tokio::test]
-async fn lock_is_handed_over_and_reports_its_loss() {
-    check_lock(Kind::Holdfast).await;
-}
-
-#[tokio::test]
-async fn lock_on_etcd_is_handed_over_and_reports_its_loss() {
-    check_lock(Kind::Etcd).await;
-}
-
-#[tokio::test]
-async fn observe_reports_the_leader() {
-    let (_cluster, client) = servers::start(Kind::Holdfast, 1).await;
+async fn observe_reports_the_leader(client: Client) {
     let mut leaders = client.observe("elections/e");
     assert_eq!(leaders.recv().await.unwrap(), None);
     let ttl = Duration::from_secs(5);
@@ -149,3 +136,8 @@ async fn observe_reports_the_leader() {
     let leader = client.leader("elections/e").await.unwrap().unwrap();
     assert_eq!(leader.create_revision.get(), second.fencing_token().get());
 }
+
+on_each_backend!(
+    lock_is_handed_over_and_reports_its_loss,
+    observe_reports_the_leader,
+);

@@ -1,4 +1,4 @@
-//! Tests against real servers: a single node, a three-member cluster under leader failures, and etcd.
+//! Tests against real stores. Most run on each of an embedded store, a Holdfast server and etcd.
 //!
 //! `make test-build` provides both binaries. `HOLDFAST_BIN` and `ETCD` override their paths.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -8,6 +8,7 @@ mod errors;
 mod examples;
 mod failover;
 mod keys;
+mod kv;
 mod locks;
 mod proxy;
 mod runtimes;

@@ -150,7 +150,7 @@ impl Server {
         let (end, create) = self.watch().await;
         let created = WatchResponse {
             created: true,
-            ..at(create.start_revision - 1)
+            ..at(create.start_revision)
         };
         end.send(created).await;
         (end, create)

@@ -64,7 +64,7 @@ async fn watch_starts_after_the_current_revision() {
     let expected = WatchCreateRequest {
         key: "a/".into(),
         range_end: "a0".into(),
-        start_revision: 11,
+        start_revision: 10,
         progress_notify: true,
         filters: vec![1],
         prev_kv: true,
@@ -151,7 +151,7 @@ async fn watch_resumes_at_the_first_incomplete_revision() {
             .await;
         create
     });
-    assert_eq!(create.start_revision, 13);
+    assert_eq!(create.start_revision, 12);
     assert_eq!(delivered, [13, 13]);
 }
 
@@ -210,7 +210,7 @@ async fn assert_resync(response: Result<RangeResponse, Status>, expected: Resync
     );
     // The watch resumes from the listed revision, even though it is lower.
     let (_, create) = accept(&mut watch, &mut server).await;
-    assert_eq!(create.start_revision, 9);
+    assert_eq!(create.start_revision, 8);
 }
 
 #[tokio::test]
@@ -343,27 +343,103 @@ async fn watch_retries_if_a_member_is_at_capacity() {
     assert_eq!(delivered, [11]);
 }
 
+/// Drives a watch until its watcher is created with this ID on an existing stream.
+async fn accept_on(watch: &mut Watch, end: &mut ServerWatch, watch_id: i64) -> WatchCreateRequest {
+    let request = tokio::select! {
+        update = watch.recv() => panic!("unexpected update: {update:?}"),
+        request = end.request() => request,
+    };
+    let RequestUnion::CreateRequest(create) = request else {
+        panic!("{request:?}")
+    };
+    end.send(WatchResponse {
+        created: true,
+        watch_id,
+        ..at(20)
+    })
+    .await;
+    create
+}
+
+/// Opens a watch on `a/` after revision 10, without connecting it.
+async fn open(client: &Client, server: &mut Server) -> Watch {
+    let (watch, _) = tokio::join!(
+        client.watch(Keys::prefix("a/")),
+        server.respond_to_range(10, Vec::new())
+    );
+    watch.unwrap()
+}
+
 #[tokio::test]
-async fn unread_watches_do_not_block_other_requests() {
+async fn a_slow_consumer_is_cancelled_on_the_shared_stream_and_resumed() {
     let mut server = Server::start().await;
     let client = server.client().await;
-    let mut unread = Vec::new();
-    for _ in 0..5 {
-        let (watch, _) = tokio::join!(client.watch("a"), server.respond_to_range(10, Vec::new()));
-        let mut watch = watch.unwrap();
-        let (end, _) = accept(&mut watch, &mut server).await;
-        for revision in 11..17 {
-            let mut event = put_event("a", revision);
-            event.kv.as_mut().unwrap().value = vec![0_u8; 1 << 20].into();
-            end.events(vec![event]).await;
+    let (mut fast, mut slow) = (
+        open(&client, &mut server).await,
+        open(&client, &mut server).await,
+    );
+    let (mut end, _) = accept(&mut fast, &mut server).await;
+    accept_on(&mut slow, &mut end, 4).await;
+    let for_slow = |revision| {
+        let mut event = put_event("a/1", revision);
+        event.kv.as_mut().unwrap().value = vec![0_u8; 1 << 20].into();
+        WatchResponse {
+            watch_id: 4,
+            events: vec![event],
+            ..at(1_000)
         }
-        unread.push((watch, end));
+    };
+    for revision in 11..40 {
+        end.send(for_slow(revision)).await;
     }
-    // Meanwhile, the unread events fill the connection's flow control windows.
-    for _ in 0..500 {
-        let (found, _) = tokio::join!(client.get("b"), server.respond_to_range(20, Vec::new()));
-        assert_eq!(found.unwrap(), None);
+    end.events(vec![put_event("a/1", 40)]).await;
+    assert_eq!(changes(&mut fast).await, [40]);
+    assert!(
+        matches!(end.request().await, RequestUnion::CancelRequest(cancel) if cancel.watch_id == 4)
+    );
+
+    // It has kept 4 MiB.
+    for revision in 11..15 {
+        assert_eq!(changes(&mut slow).await, [revision]);
     }
+    let (create, ()) = tokio::join!(
+        accept_on(&mut slow, &mut end, 4),
+        confirm(&mut server, 40, "a/1", 14)
+    );
+    assert_eq!(create.start_revision, 14);
+    end.send(for_slow(15)).await;
+    assert_eq!(changes(&mut slow).await, [15]);
+    assert!(server.is_idle(), "there is no second stream");
+}
+
+#[tokio::test]
+async fn a_progress_notification_skips_watchers_that_are_newer_than_its_request() {
+    let mut server = Server::start().await;
+    let client = server.client().await;
+    let (mut old, mut new) = (
+        open(&client, &mut server).await,
+        open(&client, &mut server).await,
+    );
+    let (mut end, _) = accept(&mut old, &mut server).await;
+    end.events(vec![put_event("a/1", 11)]).await;
+    changes(&mut old).await;
+    old.request_progress();
+    end.request().await;
+
+    accept_on(&mut new, &mut end, 4).await;
+    end.send(WatchResponse {
+        watch_id: -1,
+        ..at(20)
+    })
+    .await;
+    end.send(WatchResponse {
+        watch_id: 4,
+        events: vec![put_event("a/1", 11)],
+        ..at(20)
+    })
+    .await;
+    assert_eq!(old.recv().await.unwrap(), Update::Progress(rev(20)));
+    assert_eq!(changes(&mut new).await, [11]);
 }
 
 #[tokio::test]
@@ -412,7 +488,12 @@ async fn dropping_a_watch_ends_its_stream() {
     let mut server = Server::start().await;
     let (watch, mut end) = watch(&mut server).await;
     drop(watch);
-    assert!(end.requests.recv().await.is_none());
+    while let Some(request) = end.requests.recv().await {
+        assert!(matches!(
+            request.request_union,
+            Some(RequestUnion::CancelRequest(_))
+        ));
+    }
 }
 
 #[tokio::test]

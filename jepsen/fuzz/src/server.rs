@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use holdfast_server::{Config, Running};
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
@@ -41,7 +40,7 @@ impl Server {
     }
 
     pub(crate) fn assert_healthy(&self) {
-        assert_eq!(self.running().node().failed().now_or_never(), None);
+        assert_eq!(self.running().store().failure(), None);
     }
 }
 

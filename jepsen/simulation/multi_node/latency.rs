@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::LeaseRevokeRequest;
-use holdfast_store::internal::types::NodeError;
+use holdfast_store::request::NodeError;
 use openraft_rt::Instant as _;
 use parking_lot::Mutex;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::LeaseGrantRequest;
 use holdfast_state::CommandResponse;
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::KeepAliveResult;
+use holdfast_store::Store;
+use holdfast_store::request::{KeepAliveResult, RequestContext};
 use openraft_rt::{AsyncRuntime, Instant as _};
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -88,7 +88,7 @@ fn now() -> Duration {
 }
 
 /// Grants and renews leases until the run or the member's incarnation ends.
-pub(super) async fn run_client(node: Node, shared: Arc<Shared>, leases: Arc<Leases>) {
+pub(super) async fn run_client(node: Store, shared: Arc<Shared>, leases: Arc<Leases>) {
     let mut rng = Simulation::thread_rng();
     while !*shared.is_over.lock() {
         Simulation::sleep(Duration::from_millis(rng.random_range(10..600))).await;
@@ -112,7 +112,7 @@ pub(super) async fn run_client(node: Node, shared: Arc<Shared>, leases: Arc<Leas
 }
 
 pub(super) async fn grant(
-    node: &Node,
+    node: &Store,
     ctx: &RequestContext,
     leases: &Leases,
     id: i64,
@@ -128,7 +128,7 @@ pub(super) async fn grant(
 }
 
 pub(super) async fn keep_alive(
-    node: &Node,
+    node: &Store,
     ctx: &RequestContext,
     leases: &Leases,
     id: i64,

@@ -4,12 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_state::types::feature_level;
-use holdfast_store::internal::raft::BootstrapMode;
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::storage::data_dir::BootIds;
-use holdfast_store::internal::storage::peer_progress::PeerProgressStore;
-use holdfast_store::internal::transport::Inbound;
-use holdfast_store::internal::transport::handshake::Handshaker;
+use holdfast_store::Store;
+use holdfast_store::simulation::{BootIds, BootstrapMode, Handshaker, Inbound, PeerProgressStore};
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -193,7 +189,7 @@ impl World {
     }
 
     /// Checks that a newly serving member has everything observed before its start, and starts its clients.
-    pub(super) fn on_serving(&mut self, host: usize, node: Node) -> Result<(), Violation> {
+    pub(super) fn on_serving(&mut self, host: usize, node: Store) -> Result<(), Violation> {
         self.trace_event("serves", self.hosts[host].id);
         let entered = self.simulation.enter();
         let Host {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdfast_proto::command::member_change::{Add, Bootstrap, Change, Remove};
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::Members;
-use holdfast_store::internal::raft::node::RequestContext;
+use holdfast_store::request::RequestContext;
 use parking_lot::Mutex;
 use rand::RngExt;
 

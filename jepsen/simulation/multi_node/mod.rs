@@ -57,7 +57,7 @@ use holdfast_state::Reader;
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::SimFs;
 use holdfast_state::wal::Wal;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
 use parking_lot::Mutex;
 use rand::{Rng, RngExt};
 
@@ -171,7 +171,7 @@ struct Incarnation {
     group: TaskGroup,
     boot: Arc<Mutex<Boot>>,
     internals: Option<(Wal, Reader)>,
-    node: Option<Node>,
+    node: Option<Store>,
     seen: Observed,
     /// The revision and compact revision that it must have reached when it starts serving.
     min_revisions: (i64, i64),

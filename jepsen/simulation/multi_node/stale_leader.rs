@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::KeepAliveResult;
+use holdfast_store::Store;
+use holdfast_store::request::{KeepAliveResult, RequestContext};
 
 use super::faults::Fault;
 use super::report::Plan;
@@ -120,7 +120,7 @@ impl World {
         });
         self.run_for(Duration::from_millis(500))?;
         let keep_alive =
-            async move |node: Node, ctx: RequestContext, leases: Arc<leases::Leases>| {
+            async move |node: Store, ctx: RequestContext, leases: Arc<leases::Leases>| {
                 leases::keep_alive(&node, &ctx, &leases, lease).await
             };
         self.inject(Fault::Pause {
@@ -144,7 +144,7 @@ impl World {
     pub(super) fn spawn_client<F>(
         &self,
         host: usize,
-        request: impl FnOnce(Node, RequestContext, Arc<leases::Leases>) -> F,
+        request: impl FnOnce(Store, RequestContext, Arc<leases::Leases>) -> F,
     ) where
         F: Future<Output = Result<(), Violation>> + Send + 'static,
     {

@@ -11,8 +11,8 @@ use std::time::Duration;
 use holdfast_proto::etcd::etcdserverpb::WatchResponse;
 use holdfast_proto::etcd::mvccpb::event::EventType;
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::watch::{
+use holdfast_store::Store;
+use holdfast_store::watch::{
     Create, Events, Item, KeyRange, NoticeKind, Request, Stream, TakeResult,
 };
 use openraft_rt::AsyncRuntime;
@@ -24,7 +24,7 @@ use crate::node::clients::Shared;
 use crate::runtime::Simulation;
 
 /// Watches all keys after the cursor until the member's incarnation ends.
-pub(super) async fn watch(node: Node, shared: Arc<Shared>, cursor: Arc<AtomicI64>) {
+pub(super) async fn watch(node: Store, shared: Arc<Shared>, cursor: Arc<AtomicI64>) {
     if let Err(violation) = follow(&node, &shared, &cursor, || true).await {
         shared.fail(violation);
     }
@@ -52,7 +52,7 @@ impl RoamingWatcher {
 }
 
 /// Repeatedly moves the roaming watcher to this member until its incarnation ends. All members do so independently.
-pub(super) async fn roam(node: Node, shared: Arc<Shared>, roaming_watcher: Arc<RoamingWatcher>) {
+pub(super) async fn roam(node: Store, shared: Arc<Shared>, roaming_watcher: Arc<RoamingWatcher>) {
     let mut rng = Simulation::thread_rng();
     loop {
         Simulation::sleep(Duration::from_millis(rng.random_range(ROAM_INTERVAL_MS))).await;
@@ -84,7 +84,7 @@ fn create(stream: &Stream, cursor: &AtomicI64) {
 }
 
 async fn follow(
-    node: &Node,
+    node: &Store,
     shared: &Shared,
     cursor: &AtomicI64,
     is_here: impl Fn() -> bool,

@@ -16,8 +16,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 };
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{CommandResponse, Reader, Record, RequestError};
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::NodeError;
+use holdfast_store::Store;
+use holdfast_store::request::{NodeError, RequestContext};
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -134,7 +134,7 @@ fn key(rng: &mut SimRng) -> Bytes {
 
 /// A client that sends one request at a time while its node runs. It never retries.
 pub(crate) struct Client {
-    pub(crate) node: Node,
+    pub(crate) node: Store,
     pub(crate) shared: Arc<Shared>,
     /// The highest revision that this member has served, in any incarnation.
     pub(crate) max_served: Arc<AtomicI64>,
@@ -195,7 +195,8 @@ impl Client {
                 Some(true)
             }
             Err(
-                NodeError::Rejected(_)
+                NodeError::Invalid(_)
+                | NodeError::Rejected(_)
                 | NodeError::TooManyRequests
                 | NodeError::UnsupportedByCluster
                 | NodeError::TooLarge
@@ -223,7 +224,7 @@ impl Client {
     }
 }
 
-async fn run(node: &Node, operation: &Operation, timeout: Duration) -> Result<Outcome, NodeError> {
+async fn run(node: &Store, operation: &Operation, timeout: Duration) -> Result<Outcome, NodeError> {
     let op = match operation {
         Operation::Put { key, value } => Op::Put(put(key, value)),
         Operation::Delete { key } => Op::DeleteRange(delete(key)),
@@ -302,12 +303,12 @@ fn request(request: Request) -> RequestOp {
     }
 }
 
-async fn read(node: &Node, key: &Bytes, timeout: Duration) -> Result<Outcome, NodeError> {
+async fn read(node: &Store, key: &Bytes, timeout: Duration) -> Result<Outcome, NodeError> {
     node.read_barrier(&RequestContext::new(timeout)).await?;
     read_local(node, key)
 }
 
-fn read_local(node: &Node, key: &Bytes) -> Result<Outcome, NodeError> {
+fn read_local(node: &Store, key: &Bytes) -> Result<Outcome, NodeError> {
     let view = node.reader().view();
     let request = RangeRequest {
         key: key.clone(),
@@ -331,7 +332,7 @@ pub(crate) fn version_of(record: &Record) -> Version {
 }
 
 /// Compacts at random intervals, never beyond the revision that the checker has observed.
-pub(crate) async fn compactor(node: Node, shared: Arc<Shared>, max_interval: Duration) {
+pub(crate) async fn compactor(node: Store, shared: Arc<Shared>, max_interval: Duration) {
     let mut rng = Simulation::thread_rng();
     let max_interval = u64::try_from(max_interval.as_millis()).unwrap_or(u64::MAX);
     while !shared.is_over() {
@@ -369,7 +370,7 @@ pub(crate) async fn compactor(node: Node, shared: Arc<Shared>, max_interval: Dur
 }
 
 /// Flushes the engine at random times, as RocksDB does in the background.
-pub(crate) async fn flusher(node: Node) {
+pub(crate) async fn flusher(node: Store) {
     let mut rng = Simulation::thread_rng();
     // Some incarnations flush constantly and some never, so that only the node's own flushes survive a crash.
     let longest = 1_u64 << rng.random_range(8..24);
@@ -382,7 +383,7 @@ pub(crate) async fn flusher(node: Node) {
             Simulation::sleep(Duration::from_micros(rng.random_range(0..4_000))).await;
         }
         // The node must detect a failure itself, on its next write.
-        node.engine().flush().ok();
+        node.reader().engine().flush().ok();
     }
 }
 

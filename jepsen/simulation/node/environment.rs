@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_state::fs::{SimFs, WalFs};
-use holdfast_store::internal::runtime::{BackgroundWorker, Clock, WorkerExecutor};
+use holdfast_store::simulation::{BackgroundWorker, Clock, WorkerExecutor};
 use openraft_rt::{AsyncRuntime, Instant};
 use parking_lot::Mutex;
 use rand::RngExt;

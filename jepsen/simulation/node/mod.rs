@@ -5,22 +5,20 @@ pub(crate) mod environment;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::fs::WalFs;
 use holdfast_state::wal::{Recovered, Wal, WalError, WalOptions};
 use holdfast_state::{Reader, StateEngine, StateMachine, StoreError};
-use holdfast_store::internal::metrics::Metrics;
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::raft::startup_check::CheckError;
-use holdfast_store::internal::raft::{BootstrapMode, NodeOptions, StartError};
-use holdfast_store::internal::runtime::Supervisor;
-use holdfast_store::internal::transport::handshake::Handshaker;
-use holdfast_store::internal::transport::{Inbound, Transport};
-use holdfast_store::internal::watch::Hub;
-use holdfast_store::internal::{raft, watch};
+use holdfast_store::config::{Config, GcOptions};
+use holdfast_store::data_dir::CheckError;
+use holdfast_store::metrics::Metrics;
+use holdfast_store::simulation::{
+    BootstrapMode, Environment, Handshaker, Inbound, Supervisor, Transport,
+};
+use holdfast_store::start::StartError;
+use holdfast_store::{Builder, Store};
 use parking_lot::Mutex;
 use rand::RngExt;
 
@@ -78,7 +76,7 @@ pub(crate) struct Boot {
     pub(crate) flushed: u64,
     /// Handles for inspecting the node before it serves.
     pub(crate) internals: Option<(Wal, Reader)>,
-    pub(crate) result: Option<Result<Node, BootError>>,
+    pub(crate) result: Option<Result<Store, BootError>>,
 }
 
 /// Settings that vary between incarnations and belong to neither the log nor the store.
@@ -133,7 +131,7 @@ pub(crate) fn random_options(
 }
 
 /// Starts a node as the binary does, in a simulated environment.
-pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, BootError> {
+pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Store, BootError> {
     let engine: Arc<dyn StateEngine> = parts.engine;
     let (wal, wal_worker, recovered) =
         Wal::open(parts.disk, parts.log_options).map_err(BootError::Wal)?;
@@ -145,27 +143,17 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         boot.recovered = Some(recovered);
         boot.internals = Some((wal.clone(), machine.reader()));
     }
-    let clock = Arc::new(parts.clock);
-    let exec = Arc::new(parts.exec);
-    let term = Arc::new(AtomicU64::new(0));
-    let identity = watch::Identity {
-        cluster_id: CLUSTER,
-        member_id: parts.member,
-        term: Arc::clone(&term),
+    let config = Config {
+        election_timeout: ELECTION_TIMEOUT,
+        // Use small batches, so that some crashes hit the GC of compacted revisions.
+        gc: GcOptions {
+            batch_limit: 7,
+            ..GcOptions::default()
+        },
+        corruption_check_interval: Some(Duration::from_secs(2)),
+        ..Config::default()
     };
-    let (hub, hub_worker, catch_up) = Hub::new(
-        machine.reader(),
-        identity,
-        watch::Options::default(),
-        clock.clone(),
-    );
-    holdfast_store::internal::runtime::WorkerExecutor::start(&*exec, "hub", Box::new(hub_worker));
-    holdfast_store::internal::runtime::WorkerExecutor::start(
-        &*exec,
-        "catch-up",
-        Box::new(catch_up),
-    );
-    let options = NodeOptions {
+    let environment = Environment {
         cluster_id: CLUSTER,
         member_id: parts.member,
         boot_count: parts.settings.boot,
@@ -174,30 +162,20 @@ pub(crate) async fn start(parts: Parts, boot: &Mutex<Boot>) -> Result<Node, Boot
         inbound: parts.inbound,
         handshaker: parts.handshaker,
         on_members: Box::new(|_| {}),
-        election_timeout: ELECTION_TIMEOUT,
-        heartbeat: Duration::from_millis(100),
         flush_log_bytes: parts.settings.flush_log_bytes,
         keep_log_bytes: parts.settings.keep_log_bytes,
-        // Use small batches, so that some crashes hit the GC of compacted revisions.
-        gc: holdfast_store::internal::storage::gc::Options {
-            batch_limit: 7,
-            ..holdfast_store::internal::storage::gc::Options::default()
-        },
-        auto_compaction: None,
-        corruption_check_interval: Some(Duration::from_secs(2)),
         machine,
         wal,
         wal_worker,
-        hub,
-        term,
         databases: Arc::default(),
         metrics: METRICS.with(Arc::clone),
         write_gate: Arc::default(),
-        exec,
+        exec: Arc::new(parts.exec),
         supervisor: Supervisor::new(parts.on_quarantine),
-        clock,
+        clock: Arc::new(parts.clock),
     };
-    raft::start::<Simulation>(options)
+    Builder::from(config)
+        .simulate::<Simulation>(environment)
         .await
         .map_err(BootError::Start)
 }

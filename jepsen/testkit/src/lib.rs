@@ -21,6 +21,7 @@ mod wait;
 
 pub use cluster::{Cluster, NAMES};
 pub use node::{Node, Signal};
+pub use partition::PartitionProxy;
 pub use ports::{free_base_port, free_port, free_ports};
 pub use programs::{etcdctl, holdfast, tool, tools, workspace_binary};
 pub use seeds::{each_seed, from_env, noise, repetitions, seed, seeds};

@@ -17,9 +17,8 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_state::auth::{Access, has_no_password};
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::{CommandResponse, RequestError};
-use holdfast_store::internal::auth::{Caller, new_token};
-use holdfast_store::internal::raft::node::RequestContext;
-use holdfast_store::internal::types::NodeError;
+use holdfast_store::auth::{Caller, new_token};
+use holdfast_store::request::{NodeError, RequestContext};
 
 use crate::authentication::{TokenProvider, unix_time};
 use crate::grpc::{Status, status};
@@ -33,7 +32,7 @@ async fn change(service: &Service, context: &Context, change: Change) -> Result<
     let op = Op::AuthChange(AuthChange {
         change: Some(change),
     });
-    let CommandResponse::Auth(mut header) = service.node.propose(&context.ctx, op).await? else {
+    let CommandResponse::Auth(mut header) = service.store.propose(&context.ctx, op).await? else {
         return Err(unexpected_response());
     };
     fill_header(service, &mut header);
@@ -134,12 +133,12 @@ pub(crate) async fn authenticate(
     context: &Context,
     request: AuthenticateRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
+    let store = &service.store;
     // Release excess capacity: if the field occurs twice in the message, the string was sized for the longer value.
     let name = request.name.into_boxed_str();
     let password = truncate_password(request.password);
     loop {
-        let view = node.read(&context.ctx, Access::Public, false).await?;
+        let view = store.read(&context.ctx, Access::Public).await?;
         if !view.auth.is_enabled() {
             return Err(AuthError::NotEnabled.into());
         }
@@ -166,20 +165,20 @@ pub(crate) async fn authenticate(
             TokenProvider::Jwt(signer) => Some(signer),
         };
         if let Some(signer) = signer {
-            let token = signer.sign(&name, revision, unix_time(node));
+            let token = signer.sign(&name, revision, unix_time(store));
             return Ok(Reply::unary(&AuthenticateResponse {
-                header: Some(node.header(state)),
+                header: Some(store.header(state)),
                 token: token.ok_or(status::VERIFY_ONLY_KEY)?,
             }));
         }
         let (token, hash) = new_token().ok_or(status::RNG_FAILURE)?;
         // Use a fresh timeout: waiting for password verification may have used up the request's.
-        let timeout = service.member.config.request_timeout;
+        let timeout = service.store.config().request_timeout;
         let ctx = RequestContext::for_caller(Caller::authenticated(&name, revision), timeout);
         let login = Op::Authenticate(holdfast_proto::command::Authenticate {
             token_hash: hash.into(),
         });
-        match node.propose(&ctx, login).await {
+        match store.propose(&ctx, login).await {
             Ok(CommandResponse::Auth(mut header)) => {
                 fill_header(service, &mut header);
                 return Ok(Reply::unary(&AuthenticateResponse { header, token }));
@@ -198,10 +197,10 @@ pub(crate) async fn status(
     context: &Context,
     _: AuthStatusRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
-    let view = node.read(&context.ctx, Access::Public, false).await?;
+    let store = &service.store;
+    let view = store.read(&context.ctx, Access::Public).await?;
     Ok(Reply::unary(&AuthStatusResponse {
-        header: Some(node.header(view.revision)),
+        header: Some(store.header(view.revision)),
         enabled: view.auth.is_enabled(),
         auth_revision: view.auth.revision(),
     }))
@@ -213,15 +212,15 @@ pub(crate) async fn user_get(
     context: &Context,
     request: AuthUserGetRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
+    let store = &service.store;
     let access = Access::User(&request.name);
-    let view = node.read(&context.ctx, access, false).await?;
+    let view = store.read(&context.ctx, access).await?;
     let user = view
         .auth
         .user(&request.name)
         .ok_or(AuthError::UserNotFound)?;
     Ok(Reply::unary(&AuthUserGetResponse {
-        header: Some(node.header(view.revision)),
+        header: Some(store.header(view.revision)),
         roles: user.roles.clone(),
     }))
 }
@@ -232,10 +231,10 @@ pub(crate) async fn user_list(
     context: &Context,
     _: AuthUserListRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
-    let view = node.read(&context.ctx, Access::Root, false).await?;
+    let store = &service.store;
+    let view = store.read(&context.ctx, Access::Root).await?;
     Ok(Reply::unary(&AuthUserListResponse {
-        header: Some(node.header(view.revision)),
+        header: Some(store.header(view.revision)),
         users: view.auth.users(),
     }))
 }
@@ -246,12 +245,12 @@ pub(crate) async fn role_get(
     context: &Context,
     request: AuthRoleGetRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
+    let store = &service.store;
     let access = Access::Role(&request.role);
-    let view = node.read(&context.ctx, access, false).await?;
+    let view = store.read(&context.ctx, access).await?;
     let permissions = view.auth.permissions(&request.role);
     Ok(Reply::unary(&AuthRoleGetResponse {
-        header: Some(node.header(view.revision)),
+        header: Some(store.header(view.revision)),
         perm: permissions.ok_or(AuthError::RoleNotFound)?,
     }))
 }
@@ -262,10 +261,10 @@ pub(crate) async fn role_list(
     context: &Context,
     _: AuthRoleListRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
-    let view = node.read(&context.ctx, Access::Root, false).await?;
+    let store = &service.store;
+    let view = store.read(&context.ctx, Access::Root).await?;
     Ok(Reply::unary(&AuthRoleListResponse {
-        header: Some(node.header(view.revision)),
+        header: Some(store.header(view.revision)),
         roles: view.auth.roles(),
     }))
 }

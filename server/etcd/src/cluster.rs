@@ -5,7 +5,6 @@ use holdfast_proto::etcd::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
-use holdfast_store::internal::membership;
 
 use crate::grpc::Status;
 use crate::service::{Context, Reply, Service};
@@ -17,11 +16,11 @@ pub(crate) async fn member_list(
     request: MemberListRequest,
 ) -> Result<Reply, Status> {
     if request.linearizable {
-        service.node.read_barrier(&context.ctx).await?;
+        service.store.read_barrier(&context.ctx).await?;
     }
     let response = MemberListResponse {
-        header: Some(service.node.header(0)),
-        members: service.member.members(),
+        header: Some(service.store.header(0)),
+        members: service.store.members(),
     };
     Ok(Reply::unary(&response))
 }
@@ -32,17 +31,14 @@ pub(crate) async fn member_add(
     context: &Context,
     request: MemberAddRequest,
 ) -> Result<Reply, Status> {
-    let (member, members) = membership::add(
-        &service.member,
-        &context.ctx,
-        &request.peer_urls,
-        request.is_learner,
-    )
-    .await?;
+    let (member, members) = service
+        .store
+        .add_member(&context.ctx, &request.peer_urls, request.is_learner)
+        .await?;
     let response = MemberAddResponse {
         members,
         member: Some(member),
-        header: Some(service.node.header(0)),
+        header: Some(service.store.header(0)),
     };
     Ok(Reply::unary(&response))
 }
@@ -54,8 +50,11 @@ pub(crate) async fn member_remove(
     request: MemberRemoveRequest,
 ) -> Result<Reply, Status> {
     let response = MemberRemoveResponse {
-        members: membership::remove(&service.member, &context.ctx, request.id).await?,
-        header: Some(service.node.header(0)),
+        members: service
+            .store
+            .remove_member(&context.ctx, request.id)
+            .await?,
+        header: Some(service.store.header(0)),
     };
     Ok(Reply::unary(&response))
 }
@@ -67,14 +66,11 @@ pub(crate) async fn member_update(
     request: MemberUpdateRequest,
 ) -> Result<Reply, Status> {
     let response = MemberUpdateResponse {
-        members: membership::update(
-            &service.member,
-            &context.ctx,
-            request.id,
-            &request.peer_urls,
-        )
-        .await?,
-        header: Some(service.node.header(0)),
+        members: service
+            .store
+            .update_member(&context.ctx, request.id, &request.peer_urls)
+            .await?,
+        header: Some(service.store.header(0)),
     };
     Ok(Reply::unary(&response))
 }
@@ -86,8 +82,11 @@ pub(crate) async fn member_promote(
     request: MemberPromoteRequest,
 ) -> Result<Reply, Status> {
     let response = MemberPromoteResponse {
-        members: membership::promote(&service.member, &context.ctx, request.id).await?,
-        header: Some(service.node.header(0)),
+        members: service
+            .store
+            .promote_member(&context.ctx, request.id)
+            .await?,
+        header: Some(service.store.header(0)),
     };
     Ok(Reply::unary(&response))
 }

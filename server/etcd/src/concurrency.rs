@@ -17,15 +17,12 @@ use holdfast_proto::etcd::etcdserverpb::{
 use holdfast_proto::etcd::mvccpb::{Event, KeyValue};
 use holdfast_state::auth::Access;
 use holdfast_state::{CommandResponse, Record};
-use holdfast_store::internal::auth::Caller;
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::NodeError;
-use holdfast_store::internal::watch::{
-    Create, End, KeyRange, LocalWatcher, WatchUpdate, end_of_prefix,
-};
+use holdfast_store::Store;
+use holdfast_store::auth::Caller;
+use holdfast_store::request::{NodeError, RequestContext};
+use holdfast_store::watch::{Create, End, KeyRange, LocalWatcher, WatchUpdate, end_of_prefix};
 
 use crate::grpc::{Status, status};
-use crate::lease::grant_lease;
 use crate::registry_guard::RegistryGuard;
 use crate::service::{Context, MAX_INLINE_READ_COST, Service, store_failure, unexpected_response};
 
@@ -34,7 +31,7 @@ const DEFAULT_SESSION_TTL: i64 = 60;
 
 /// An in-process client that reads, writes and watches on behalf of a caller.
 pub(crate) struct LocalClient {
-    node: Node,
+    store: Store,
     caller: Caller,
     /// The timeout of each operation.
     timeout: Duration,
@@ -49,9 +46,9 @@ impl LocalClient {
     /// one.
     pub(crate) fn new(service: &Service, context: &Context) -> Self {
         Self {
-            node: service.node.clone(),
+            store: service.store.clone(),
             caller: context.ctx.caller.clone(),
-            timeout: service.member.config.request_timeout,
+            timeout: service.store.config().request_timeout,
             deadline: context
                 .client_remaining()
                 .map(|remaining| Instant::now() + remaining),
@@ -63,7 +60,7 @@ impl LocalClient {
     /// Returns a client that acts as the node itself, since the caller may have disconnected or lost its permissions.
     pub(crate) fn for_cleanup(&self) -> Self {
         Self {
-            node: self.node.clone(),
+            store: self.store.clone(),
             caller: Caller::Node,
             timeout: self.timeout,
             deadline: None,
@@ -83,11 +80,11 @@ impl LocalClient {
     /// Performs a linearizable range read.
     pub(crate) async fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Status> {
         let access = Access::Read(&request.key, &request.range_end);
-        let view = self.node.read(&self.request_context(), access, false).await;
+        let view = self.store.read(&self.request_context(), access).await;
         let view = view.map_err(call_error)?;
         let mut revision = view.revision;
         let inline =
-            self.node
+            self.store
                 .reader()
                 .range_with_budget(&view, request, MAX_INLINE_READ_COST, &|| true);
         drop(view);
@@ -95,8 +92,8 @@ impl LocalClient {
             Ok(Ok(Some(output))) => Ok(Ok(output)),
             // Scanning thousands of waiters must not block the other connections of this thread.
             Ok(Ok(None)) => {
-                self.node.metrics().lock_queue_scans.inc();
-                let (reader, request) = (self.node.reader().clone(), request.clone());
+                self.store.metrics().lock_queue_scans.inc();
+                let (reader, request) = (self.store.reader().clone(), request.clone());
                 let scan = move |_: &CancellationFlag| {
                     let view = reader.view();
                     (view.revision, reader.range(&view, &request))
@@ -112,10 +109,10 @@ impl LocalClient {
         };
         self.guard.check_read(&request.key, &request.range_end)?;
         let output = result
-            .map_err(|error| store_failure(&self.node, &error))?
+            .map_err(|error| store_failure(&self.store, &error))?
             .map_err(|rejection| status::as_unknown(&Status::from(&rejection)))?;
         Ok(RangeResponse {
-            header: Some(self.node.header(revision)),
+            header: Some(self.store.header(revision)),
             kvs: output.records.iter().map(Record::to_key_value).collect(),
             more: output.more,
             count: output.count,
@@ -126,13 +123,13 @@ impl LocalClient {
     pub(crate) async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
         self.guard.check_txn(&request)?;
         let response = self
-            .node
+            .store
             .propose(&self.request_context(), Op::Txn(request))
             .await;
         match response.map_err(call_error)? {
             CommandResponse::Txn(mut response) => {
                 let revision = response.header.map_or(0, |header| header.revision);
-                response.header = Some(self.node.header(revision));
+                response.header = Some(self.store.header(revision));
                 Ok(response)
             }
             _ => Err(unexpected_response()),
@@ -148,10 +145,11 @@ impl LocalClient {
             ttl: DEFAULT_SESSION_TTL,
             id: 0,
         };
-        let granted = grant_lease(service, &self.request_context(), request).await;
+        let ctx = self.request_context();
+        let granted = service.store.grant_lease(&ctx, request).await;
         granted
             .map(|granted| granted.id)
-            .map_err(|status| status::as_unknown(&status))
+            .map_err(|error| status::as_unknown(&error.into()))
     }
 
     /// Waits until no key with the prefix was created before the revision `created`.
@@ -293,7 +291,7 @@ impl Watcher {
             caller: client.caller.clone(),
             ..Create::new(range, start_revision)
         };
-        let hub = client.node.hub();
+        let hub = client.store.hub();
         let identity = hub.identity();
         Self {
             listener: LocalWatcher::new(hub, create),

@@ -34,7 +34,7 @@ pub(crate) async fn dispatch(
     }
     let path = request.uri().path();
     let rpc = Rpc::find(path);
-    if service.node.is_learner() && !rpc.is_some_and(|rpc| LEARNER_RPCS.contains(&rpc)) {
+    if service.store.is_learner() && !rpc.is_some_and(|rpc| LEARNER_RPCS.contains(&rpc)) {
         return codec::error_response(&status::NOT_SUPPORTED_FOR_LEARNER);
     }
     let Some(rpc) = rpc else {

@@ -16,7 +16,7 @@ use holdfast_proto::etcd::v3electionpb::{
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 use holdfast_state::auth::Access;
-use holdfast_store::internal::watch::{KeyRange, end_of_prefix};
+use holdfast_store::watch::{KeyRange, end_of_prefix};
 use tokio::sync::mpsc;
 
 use crate::concurrency;
@@ -208,7 +208,7 @@ pub(crate) async fn observe(
     let end = end_of_prefix(&prefix);
     context.guard.check_read(&prefix, &end)?;
     let access = Access::Read(&prefix, &end);
-    if service.node.authorize(&context.ctx, access).await.is_err() {
+    if service.store.authorize(&context.ctx, access).await.is_err() {
         return Ok(Reply::streaming(method, stream::empty()));
     }
     // The task exits when the call ends and drops the receiver.

@@ -9,16 +9,15 @@ use futures_util::Stream;
 use holdfast_net::listener::Peer;
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{
-    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-    LeaseLeasesRequest, LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus,
-    LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, ResponseHeader,
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
+    LeaseLeasesResponse, LeaseRevokeRequest, LeaseStatus, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse, ResponseHeader,
 };
 use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
-use holdfast_state::lease::MAX_TTL;
-use holdfast_store::internal::auth::Caller;
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::{KeepAliveResult, NodeError};
+use holdfast_store::Store;
+use holdfast_store::auth::Caller;
+use holdfast_store::request::{KeepAliveResult, NodeError, RequestContext};
 use prost::Message as _;
 
 use crate::grpc::codec::InboundBody;
@@ -49,7 +48,7 @@ pub(crate) async fn grant(
     request: LeaseGrantRequest,
 ) -> Result<Reply, Status> {
     context.guard.check_lease(request.id)?;
-    let mut response = grant_lease(service, &context.ctx, request).await?;
+    let mut response = service.store.grant_lease(&context.ctx, request).await?;
     fill_header(service, &mut response.header);
     Ok(Reply::unary(&response))
 }
@@ -62,7 +61,8 @@ pub(crate) async fn revoke(
 ) -> Result<Reply, Status> {
     context.guard.check_lease(request.id)?;
     let op = Op::LeaseRevoke(request);
-    let CommandResponse::LeaseRevoke(mut response) = service.node.propose(&context.ctx, op).await?
+    let CommandResponse::LeaseRevoke(mut response) =
+        service.store.propose(&context.ctx, op).await?
     else {
         return Err(unexpected_response());
     };
@@ -76,11 +76,11 @@ pub(crate) async fn time_to_live(
     context: &Context,
     request: LeaseTimeToLiveRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
+    let store = &service.store;
     let id = request.id;
-    node.authorize(&context.ctx, Access::Authenticated).await?;
+    store.authorize(&context.ctx, Access::Authenticated).await?;
     let lifetime = loop {
-        match node.lease_time_to_live(id).await {
+        match store.lease_time_to_live(id).await {
             Err(NodeError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => {
                 tokio::time::sleep(NO_LEADER_RETRY_INTERVAL).await
             }
@@ -97,11 +97,11 @@ pub(crate) async fn time_to_live(
         response.granted_ttl = lifetime.granted_ttl;
         if request.keys {
             // This member must catch up with what the leader had applied when it responded.
-            node.read_barrier(&context.ctx).await?;
+            store.read_barrier(&context.ctx).await?;
             response.keys = attached_keys(service, context, id).await?;
         }
     }
-    response.header = Some(node.header(node.reader().view().revision));
+    response.header = Some(store.header(store.reader().view().revision));
     Ok(Reply::unary(&response))
 }
 
@@ -111,14 +111,14 @@ async fn attached_keys(
     context: &Context,
     id: i64,
 ) -> Result<Vec<Bytes>, Status> {
-    let node = &service.node;
-    node.authorize(&context.ctx, Access::LeaseKeys(id)).await?;
-    let keys = node.reader().leases().keys(id).unwrap_or_default();
+    let store = &service.store;
+    store.authorize(&context.ctx, Access::LeaseKeys(id)).await?;
+    let keys = store.reader().leases().keys(id).unwrap_or_default();
     // A key may have been attached since the check above.
-    let auth = &node.reader().view().auth;
+    let auth = &store.reader().view().auth;
     for key in &keys {
         context.guard.check_read(key, &[])?;
-        node.authorize_local(&context.ctx.caller, Access::Read(key, &[]), auth)?;
+        store.authorize_local(&context.ctx.caller, Access::Read(key, &[]), auth)?;
     }
     Ok(keys)
 }
@@ -129,27 +129,14 @@ pub(crate) async fn leases(
     context: &Context,
     _: LeaseLeasesRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
-    node.authorize(&context.ctx, Access::ListLeases).await?;
-    let leases = node.leases().into_iter().map(|id| LeaseStatus { id });
+    let store = &service.store;
+    store.authorize(&context.ctx, Access::ListLeases).await?;
+    let leases = store.leases().into_iter().map(|id| LeaseStatus { id });
     let response = LeaseLeasesResponse {
         leases: leases.collect(),
-        header: Some(node.header(node.reader().view().revision)),
+        header: Some(store.header(store.reader().view().revision)),
     };
     Ok(Reply::unary(&response))
-}
-
-/// Grants a lease, generating an ID if the request has none.
-pub(crate) async fn grant_lease(
-    service: &Service,
-    ctx: &RequestContext,
-    mut request: LeaseGrantRequest,
-) -> Result<LeaseGrantResponse, Status> {
-    if request.ttl > MAX_TTL {
-        return Err(status::LEASE_TTL_TOO_LARGE);
-    }
-    request.ttl = request.ttl.max(service.member.config.min_lease_ttl());
-    Ok(service.node.grant_lease(ctx, request).await?)
 }
 
 /// Handles `LeaseKeepAlive`.
@@ -163,16 +150,16 @@ where
     B: InboundBody,
 {
     let method = service.method_metrics(Rpc::LeaseKeepAlive);
-    let limit = service.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES;
+    let limit = service.store.config().max_request_bytes + GRPC_OVERHEAD_BYTES;
     Ok(KeepAliveStream {
         messages: MessageReader::new(inbound, limit, method.clone()),
         is_half_closed: false,
         requests: Vec::new(),
         batch: None,
         guard: service.guard_for(peer, &caller),
-        node: service.node.clone(),
+        store: service.store.clone(),
         caller,
-        timeout: service.member.config.request_timeout,
+        timeout: service.store.config().request_timeout,
         method: method.clone(),
     })
 }
@@ -200,7 +187,7 @@ pub(crate) struct KeepAliveStream<B> {
     requests: Vec<PendingKeepAlive>,
     batch: Option<BatchFuture>,
     guard: RegistryGuard,
-    node: Node,
+    store: Store,
     caller: Caller,
     timeout: Duration,
     method: MethodMetrics,
@@ -237,7 +224,7 @@ where
                 }
                 let requests = std::mem::take(&mut this.requests);
                 let ctx = RequestContext::for_caller(this.caller.clone(), this.timeout);
-                this.batch = Some(Box::pin(renew_batch(this.node.clone(), ctx, requests)));
+                this.batch = Some(Box::pin(renew_batch(this.store.clone(), ctx, requests)));
             }
             if let Some(batch) = &mut this.batch {
                 let responses = ready!(batch.as_mut().poll(context));
@@ -261,21 +248,23 @@ where
 
 /// Renews a batch of leases. Pending renewals are retried for at most [`MAX_BATCH_DELAY`].
 async fn renew_batch(
-    node: Node,
+    store: Store,
     ctx: RequestContext,
     requests: Vec<PendingKeepAlive>,
 ) -> Result<(Vec<LeaseKeepAliveResponse>, Vec<PendingKeepAlive>), Status> {
     for request in &requests {
-        node.authorize(&ctx, Access::LeaseRenew(request.id)).await?;
+        store
+            .authorize(&ctx, Access::LeaseRenew(request.id))
+            .await?;
     }
     let retry_deadline = Instant::now() + MAX_BATCH_DELAY;
     // Read the revision before the renewal, so that the lease is known to be alive at that revision.
-    let header: ResponseHeader = node.header(node.reader().view().revision);
+    let header: ResponseHeader = store.header(store.reader().view().revision);
     let mut ttls = vec![None; requests.len()];
     let mut unresolved: Vec<usize> = (0..requests.len()).collect();
     loop {
         let ids = unresolved.iter().map(|&index| requests[index].id).collect();
-        for (&index, renewed) in unresolved.iter().zip(node.keep_alive(&ctx, ids).await?) {
+        for (&index, renewed) in unresolved.iter().zip(store.keep_alive(&ctx, ids).await?) {
             if let KeepAliveResult::Ttl(ttl) = renewed {
                 ttls[index] = Some(ttl);
             }

@@ -31,7 +31,7 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
-mod registry_guard;
+pub mod registry_guard;
 mod router;
 mod service;
 pub mod watch;

@@ -12,7 +12,7 @@ use holdfast_proto::etcd::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
 };
 use holdfast_proto::etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use holdfast_store::internal::watch::end_of_prefix;
+use holdfast_store::watch::end_of_prefix;
 
 use crate::concurrency;
 use crate::concurrency::LocalClient;

@@ -11,12 +11,24 @@ use holdfast_proto::etcd::etcdserverpb::request_op::Request;
 use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, RequestOp, TxnRequest};
 use holdfast_state::Reader;
 use holdfast_state::mvcc::range::Selection;
-use holdfast_store::internal::auth::registry_guard::{Enforcement, SIGNING_KEY, WatchRule};
+use holdfast_store::auth::{Enforcement, Marker, WatchRule};
 
 use crate::grpc::{AuthRule, Rpc, Status, status};
 
 /// The half-open key range in which the Kubernetes API stores its objects.
 const REGISTRY_RANGE: [&[u8]; 2] = [b"/registry/", b"/registry0"];
+
+/// Marks a store that holds the objects of Holdfast's own Kubernetes API. kube-apiserver never writes these keys.
+pub static MARKER: Marker = Marker {
+    start: b"/registry/holdfast/",
+    end: b"/registry/holdfast0",
+};
+
+/// The key in [`MARKER`] that is written together with the API's first write.
+pub const KEY: &str = "/registry/holdfast/api";
+
+/// The key that signs service account tokens. It is not an object, so no RBAC role can reveal it.
+pub const SIGNING_KEY: &str = "/registry/holdfast/signing-key";
 
 /// The privilege level of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -228,7 +240,11 @@ mod tests {
                 is_allowed,
                 "{id}"
             );
-            assert!(guard(Enforcement::IfMarked).check_lease(id).is_ok());
+            assert!(
+                guard(Enforcement::IfMarked(&MARKER))
+                    .check_lease(id)
+                    .is_ok()
+            );
         }
     }
 
@@ -255,7 +271,7 @@ mod tests {
         };
         for txn in [&nested, &outer] {
             assert!(guard(Enforcement::Always).check_txn(txn).is_err());
-            assert!(guard(Enforcement::IfMarked).check_txn(txn).is_ok());
+            assert!(guard(Enforcement::IfMarked(&MARKER)).check_txn(txn).is_ok());
         }
         let elsewhere = TxnRequest {
             success: vec![put(b"a")],

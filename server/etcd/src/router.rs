@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody, Serve};
-use holdfast_store::internal::bootstrap::MemberHandle;
+use holdfast_store::Store;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, Version};
 use tokio::sync::watch::Receiver;
@@ -27,13 +27,13 @@ pub struct HttpOnlyRouter(pub Arc<Router>);
 impl Router {
     /// Creates the router of a node. `stopping` becomes true when shutdown begins.
     pub fn new(
-        member: MemberHandle,
+        store: Store,
         http: HttpHandler,
         authenticator: Authenticator,
         options: Options,
         stopping: Receiver<bool>,
     ) -> Arc<Self> {
-        let service = Service::new(member, authenticator, options, stopping);
+        let service = Service::new(store, authenticator, options, stopping);
         Arc::new(Self { service, http })
     }
 

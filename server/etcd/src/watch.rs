@@ -15,8 +15,8 @@ use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_proto::etcd::etcdserverpb::{
     ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use holdfast_store::internal::auth::Caller;
-use holdfast_store::internal::watch::{
+use holdfast_store::auth::Caller;
+use holdfast_store::watch::{
     Create, End, Events, Hub, Identity, Item, KeyRange, NoticeKind, Stream, TakeResult,
 };
 use prost::Message;
@@ -45,7 +45,7 @@ pub(crate) fn open(
     peer: &Peer,
     caller: Caller,
 ) -> Result<WatchStream<GrpcBody>, Status> {
-    let hub = service.node.hub();
+    let hub = service.store.hub();
     if hub.is_full() {
         return Err(status::TOO_MANY_STREAMS);
     }
@@ -110,7 +110,7 @@ where
                     .request_union
                     .map(|request| convert_request(request, &self.caller, self.guard.as_ref()))
                 {
-                    Some(holdfast_store::internal::watch::Request::Progress)
+                    Some(holdfast_store::watch::Request::Progress)
                         if self.stream.try_notify_progress(&mut self.items) => {}
                     Some(request) => self.stream.request(request),
                     None => {}
@@ -195,7 +195,7 @@ where
             };
             done = 0;
             if bytes >= FRAME_BYTES {
-                return FRAME_BYTES + holdfast_store::internal::watch::SHARED_BYTES;
+                return FRAME_BYTES + holdfast_store::watch::SHARED_BYTES;
             }
         }
         bytes
@@ -289,10 +289,7 @@ fn header(identity: &Identity, revision: i64, raft_term: u64) -> ResponseHeader 
 }
 
 /// Builds a response without events.
-fn response(
-    identity: &Identity,
-    notice: &holdfast_store::internal::watch::Notice,
-) -> WatchResponse {
+fn response(identity: &Identity, notice: &holdfast_store::watch::Notice) -> WatchResponse {
     let mut response = WatchResponse {
         header: Some(header(identity, notice.revision, notice.term)),
         watch_id: notice.watch_id,
@@ -323,8 +320,8 @@ fn convert_request(
     request: RequestUnion,
     caller: &Caller,
     guard: Option<&RegistryGuard>,
-) -> holdfast_store::internal::watch::Request {
-    use holdfast_store::internal::watch::Request;
+) -> holdfast_store::watch::Request {
+    use holdfast_store::watch::Request;
     match request {
         RequestUnion::CreateRequest(create) => {
             Request::Create(convert_create(&create, caller, guard))

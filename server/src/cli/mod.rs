@@ -20,7 +20,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{FromArgMatches as _, Subcommand};
-use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
 
 use crate::config::layout::Layout;
 use crate::config::{Config, Environment, syntax};

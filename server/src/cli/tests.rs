@@ -4,8 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_net::tls::{AllowedNames, ClientAuthMode};
-use holdfast_store::internal::bootstrap::MemoryBudget;
-use holdfast_store::internal::storage::compactor::Retention;
+use holdfast_store::config::{MemoryBudget, Retention};
 
 use super::{Command, Invocation, parse_config};
 use crate::config::flags::{FLAGS, Group};

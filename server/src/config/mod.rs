@@ -19,10 +19,8 @@ use std::time::Duration;
 use holdfast_apiserver::faults::FaultInjector;
 use holdfast_net::tls::{ClientAuthMode, Settings};
 use holdfast_net::url::{ListenUrl, check_client, check_peer};
-use holdfast_store::internal::bootstrap::MemoryBudget;
-use holdfast_store::internal::storage::compactor::Retention;
-use holdfast_store::internal::storage::gc;
-use holdfast_store::internal::watch;
+use holdfast_store::config::{GcOptions, MemoryBudget, Retention};
+use holdfast_store::watch;
 
 use self::flags::Support;
 use self::values::{Values, known_flag};
@@ -35,7 +33,7 @@ pub type Environment = [(OsString, OsString)];
 #[derive(Clone, Debug)]
 pub struct Config {
     /// The configuration of the store.
-    pub store: holdfast_store::internal::bootstrap::Config,
+    pub store: holdfast_store::config::Config,
     /// The URLs that serve gRPC and HTTP to clients.
     pub listen_client_urls: Vec<ListenUrl>,
     /// Additional URLs that serve only HTTP.
@@ -500,11 +498,12 @@ impl Config {
                 &values.list("log-outputs"),
             ),
             warnings,
-            store: holdfast_store::internal::bootstrap::Config {
+            store: holdfast_store::config::Config {
                 peer_tls,
                 checks_peer_names: !values.boolean("peer-skip-client-san-verification"),
                 data_dir,
                 is_in_memory: false,
+                marker: Some(&holdfast_etcd::registry_guard::MARKER),
                 wal_dir: optional_path(values.string("wal-dir")),
                 accepted_copy: Some(values.string("accept-copied-data").to_owned())
                     .filter(|copy| !copy.is_empty()),
@@ -518,10 +517,9 @@ impl Config {
                 initial_cluster_token: values.string("initial-cluster-token").to_owned(),
                 heartbeat_interval: Duration::from_millis(heartbeat),
                 election_timeout,
-                request_timeout:
-                    holdfast_store::internal::bootstrap::Config::default_request_timeout(
-                        election_timeout,
-                    ),
+                request_timeout: holdfast_store::config::Config::default_request_timeout(
+                    election_timeout,
+                ),
                 max_request_bytes: values.number("max-request-bytes"),
                 max_txn_ops: values.number("max-txn-ops"),
                 quota_backend_bytes: match values.number("quota-backend-bytes") {
@@ -534,14 +532,14 @@ impl Config {
                     }
                     retention => retention,
                 },
-                gc: gc::Options {
+                gc: GcOptions {
                     // As in etcd, zero means the default.
                     batch_limit: match values.number("compaction-batch-limit") {
-                        0 => gc::Options::default().batch_limit,
+                        0 => GcOptions::default().batch_limit,
                         limit => limit,
                     },
                     sleep_interval: match values.duration("compaction-sleep-interval") {
-                        Duration::ZERO => gc::Options::default().sleep_interval,
+                        Duration::ZERO => GcOptions::default().sleep_interval,
                         pause => pause,
                     },
                 },

@@ -4,9 +4,9 @@ use std::io::{self, Write as _};
 use std::net::IpAddr;
 use std::path::Path;
 
+use holdfast_api::error_chain;
 use holdfast_apiserver::options::{AdmissionPlugin, ServiceCidr};
-use holdfast_store::internal::types::error_chain;
-use holdfast_store::internal::version::HOLDFAST_VERSION;
+use holdfast_store::version::HOLDFAST_VERSION;
 
 use super::{Flags, find_flag, runtime, server_config, wants_help};
 use crate::config::flags::{self, Group, Support};
@@ -66,7 +66,7 @@ pub(super) fn run(flags: &Flags) -> Result<(), String> {
         let running = serve::start(config).map_err(|error| error_chain(&error))?;
         let result = tokio::select! {
             _ = signals.next() => Ok(()),
-            reason = running.node().failed() => Err(reason),
+            reason = running.store().stopped() => Err(reason.to_string()),
         };
         running.flush_audit_log();
         // There is nothing to save, and tests wait for the exit.

@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::io::{self, Write as _};
 
+use holdfast_api::error_chain;
 use holdfast_net::url::ListenUrl;
-use holdfast_store::internal::types::error_chain;
 use http::{Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::process::{Command, ExitCode, ExitStatus};
 
 use futures_util::{StreamExt as _, stream};
+use holdfast_api::error_chain;
 use holdfast_apiserver::faults::SEED_VARIABLE;
-use holdfast_store::internal::types::error_chain;
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{SignalKind, signal};

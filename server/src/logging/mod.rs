@@ -574,7 +574,7 @@ mod tests {
             file: "wal/1.log".to_owned(),
             source: io::ErrorKind::PermissionDenied.into(),
         };
-        let message = holdfast_store::internal::types::error_chain(&error);
+        let message = holdfast_api::error_chain(&error);
         assert!(message.starts_with("cannot read wal/1.log; "), "{message}");
         assert!(message.ends_with(": permission denied"), "{message}");
     }

@@ -7,9 +7,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use holdfast_apiserver::storage::codec::Encoded;
 use holdfast_apiserver::storage::{Compare, Op, RangeRequest, Storage, StorageError, Txn};
-use holdfast_store::internal::bootstrap::MemberHandle;
-use holdfast_store::internal::membership;
-use holdfast_store::internal::raft::node::RequestContext;
+use holdfast_store::Store;
+use holdfast_store::request::RequestContext;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -29,7 +28,7 @@ const MAX_UPDATE_ATTEMPTS: usize = 16;
 
 pub(crate) struct Manager {
     pub(super) config: Arc<Config>,
-    pub(super) member: MemberHandle,
+    pub(super) store: Store,
     storage: NodeStorage,
     /// Called after the files have been written.
     on_write: Box<dyn Fn() + Send + Sync>,
@@ -46,14 +45,14 @@ struct Local {
 impl Manager {
     pub(crate) fn new(
         config: Config,
-        member: MemberHandle,
+        store: Store,
         state: ClusterState,
         on_write: Box<dyn Fn() + Send + Sync>,
     ) -> Self {
         Self {
-            storage: NodeStorage::new(member.node.clone(), &config),
+            storage: NodeStorage::new(store.clone()),
             config: Arc::new(config),
-            member,
+            store,
             on_write,
             local: Mutex::new(Local {
                 state,
@@ -166,10 +165,10 @@ impl Manager {
 
     /// Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
-        let (node, id) = (&self.member.node, self.member.own.id);
-        let mut is_joining = !node.is_voter(id);
+        let (store, id) = (&self.store, self.store.id());
+        let mut is_joining = !store.is_voter(id);
         loop {
-            if is_joining && node.is_voter(id) {
+            if is_joining && store.is_voter(id) {
                 is_joining = false;
                 tracing::info!("caught up with the leader, and was promoted to a voting member");
             }
@@ -189,14 +188,17 @@ impl Manager {
     async fn reconcile(&self) -> Result<(), Failure> {
         let (state, _, is_stored) = self.read().await?;
         self.write_files(state.clone()).await?;
-        let status = self.member.node.status();
+        let status = self.store.status();
         if !status.has_leader {
             return Ok(());
         }
         if status.is_learner {
             if status.applied_index >= status.committed_index {
                 // This fails until the leader agrees that the member has caught up.
-                let _ = membership::promote(&self.member, &self.context(), status.member_id).await;
+                let _ = self
+                    .store
+                    .promote_member(&self.context(), status.member_id)
+                    .await;
             }
             return Ok(());
         }
@@ -205,7 +207,7 @@ impl Manager {
             ca: state.ca_fingerprint(),
         };
         let report = |state: &mut ClusterState| {
-            let members = self.member.members();
+            let members = self.store.members();
             state
                 .members
                 .retain(|name, _| members.iter().any(|member| member.name == *name));

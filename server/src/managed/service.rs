@@ -13,8 +13,7 @@ use holdfast_net::listener::{Peer, RequestBody, Serve};
 use holdfast_net::tls::CertificateSubject;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::RequestError;
-use holdfast_store::internal::membership::{self, MembershipError};
-use holdfast_store::internal::types::NodeError;
+use holdfast_store::request::{MembershipError, NodeError};
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
@@ -171,7 +170,7 @@ impl ClusterApi {
                     false => state.begin_rotation(now),
                     true => state.finish_rotation(
                         &manager
-                            .member
+                            .store
                             .members()
                             .iter()
                             .map(label)
@@ -196,21 +195,20 @@ impl ClusterApi {
     }
 
     async fn progress(&self, peer_url: &str) -> Result<Value, Failure> {
-        let member = &self.manager.member;
-        let own = member
+        let store = &self.manager.store;
+        let own = store
             .members()
             .into_iter()
             .find(|member| has_url(member, peer_url));
         let own =
             own.ok_or_else(|| Failure::conflict("this member has been removed from the cluster"))?;
-        let view = member
-            .node
+        let view = store
             .leader_view()
             .await
             .map_err(|_| Failure::no_quorum())?;
         let peer = view.peers.iter().find(|peer| peer.id == own.id);
         Ok(json!(Progress {
-            is_learner: !member.node.is_voter(own.id),
+            is_learner: !store.is_voter(own.id),
             matched_index: peer.map_or(0, |peer| peer.matched_index),
             leader_index: view.last_index,
         }))
@@ -234,7 +232,7 @@ impl ClusterApi {
             }
             None => None,
         };
-        let members = manager.member.members();
+        let members = manager.store.members();
         let mut obsolete = Vec::new();
         if let Some(replace) = replace {
             obsolete.extend(find_replaced(&members, replace).await?);
@@ -261,18 +259,22 @@ impl ClusterApi {
             }
         }
         for id in obsolete {
-            membership::remove(&manager.member, &manager.context(), id)
+            manager
+                .store
+                .remove_member(&manager.context(), id)
                 .await
                 .map_err(|error| self.describe(&error))?;
         }
         if !is_added {
             let urls = [peer_url.to_owned()];
-            membership::add(&manager.member, &manager.context(), &urls, true)
+            manager
+                .store
+                .add_member(&manager.context(), &urls, true)
                 .await
                 .map_err(|error| self.describe(&error))?;
         }
         let others = manager
-            .member
+            .store
             .members()
             .into_iter()
             .filter(|member| !member.name.is_empty());
@@ -301,7 +303,7 @@ impl ClusterApi {
             MembershipError::Node(NodeError::Rejected(RequestError::TooManyLearners)) => {
                 let learner = self
                     .manager
-                    .member
+                    .store
                     .members()
                     .into_iter()
                     .find(|member| member.is_learner);

@@ -7,9 +7,8 @@ use holdfast_apiserver::options::{AuthOptions, Host, Options};
 use holdfast_apiserver::storage::encryption::EncryptionConfig;
 use holdfast_apiserver::{ApiServer, AuthConfig, audit};
 use holdfast_net::dialer::Dialer;
-use holdfast_store::internal::metrics;
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::version::HOLDFAST_VERSION;
+use holdfast_store::version::HOLDFAST_VERSION;
+use holdfast_store::{Store, metrics};
 use tokio::sync::watch;
 
 use super::StartError;
@@ -43,7 +42,7 @@ pub(super) struct Parts {
 }
 
 /// Builds the API server. Fails if stored objects are not its own, or cannot be decrypted.
-pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiServer, StartError> {
+pub(super) fn build(store: &Store, config: &Config, parts: Parts) -> Result<ApiServer, StartError> {
     let Parts {
         auth,
         encryption,
@@ -52,7 +51,7 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
         bundles,
         warning,
     } = parts;
-    let storage = Arc::new(NodeStorage::new(node.clone(), config));
+    let storage = Arc::new(NodeStorage::new(store.clone()));
     if !config.listen_api_urls.is_empty() {
         storage
             .check_ownership()
@@ -62,7 +61,7 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
             .map_err(StartError::Encryption)?;
     }
     let storage = encryption.wrap(storage);
-    let ui = Box::new(Ui::new(node.clone(), storage.clone(), dialer));
+    let ui = Box::new(Ui::new(store.clone(), storage.clone(), dialer));
     let options = Options {
         holdfast_version: HOLDFAST_VERSION,
         max_request_bytes: config.store.max_request_bytes,
@@ -76,7 +75,7 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
         faults: config.api_faults.clone(),
     };
     let host = Box::new(NodeHost {
-        node: node.clone(),
+        store: store.clone(),
         bundles,
         warning,
     });
@@ -86,12 +85,12 @@ pub(super) fn build(node: &Node, config: &Config, parts: Parts) -> Result<ApiSer
         ui,
         auth,
         options,
-        node.metrics().registry(),
+        store.metrics().registry(),
     ))
 }
 
 struct NodeHost {
-    node: Node,
+    store: Store,
     bundles: Arc<CaBundles>,
     warning: watch::Sender<Option<&'static str>>,
 }
@@ -106,7 +105,7 @@ impl Host for NodeHost {
     }
 
     fn render_metrics(&self) -> (&'static str, String) {
-        (metrics::CONTENT_TYPE, self.node.metrics().render())
+        (metrics::CONTENT_TYPE, self.store.metrics().render())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use holdfast_net::tls::{ClientAuthMode, Settings};
-use holdfast_store::internal::version::HOLDFAST_VERSION;
+use holdfast_store::version::HOLDFAST_VERSION;
 
 use crate::config::Config;
 use crate::config::layout::{ETCDCTL_ENV, SYSTEM_DATA_DIR};

@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use holdfast_net::dialer::Dialer;
 use holdfast_net::listener::Socket;
 use holdfast_net::tls::{AllowedNames, ClientAuthMode, Settings, Tls, certificates_pem};
-use holdfast_store::internal::bootstrap::StartError as MemberError;
-use holdfast_store::internal::metrics::Metrics;
+use holdfast_store::metrics::Metrics;
+use holdfast_store::start::StartError as MemberError;
 use parking_lot::Mutex;
 
 use super::StartError;

@@ -23,19 +23,19 @@ use holdfast_apiserver::ApiServer;
 use holdfast_apiserver::storage::encryption::EncryptionConfig;
 use holdfast_etcd::authentication::{Authenticator, TokenProvider};
 use holdfast_etcd::http::{AccessController, Endpoints, HttpHandler, MetricsRouter};
+use holdfast_etcd::registry_guard;
 use holdfast_etcd::{HttpOnlyRouter, Router};
 use holdfast_net::listener;
 use holdfast_net::listener::{BoundAddress, Listeners, Serve, Socket};
 use holdfast_net::panics::restarting;
+use holdfast_net::rlimit;
+use holdfast_net::rlimit::OpenFiles;
 use holdfast_net::shard::Shards;
 use holdfast_net::tls::Tls;
-use holdfast_store::internal::auth::registry_guard::{self, Enforcement};
-use holdfast_store::internal::bootstrap::{
-    PreparedMember, RunningMember, StartError as MemberError, bind,
-};
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::runtime::rlimit::{self, OpenFiles};
-use holdfast_store::internal::storage::data_dir::DataDirError;
+use holdfast_store::auth::Enforcement;
+use holdfast_store::data_dir::DataDirError;
+use holdfast_store::start::{StartError as MemberError, bind};
+use holdfast_store::{Builder, Store};
 pub use process::run;
 
 use crate::config::{Config, ConfigError};
@@ -107,7 +107,7 @@ pub struct Running {
     stopping: tokio::sync::watch::Sender<bool>,
     api: Arc<ApiServer>,
     /// The last field, so that it is dropped after everything that uses the store.
-    member: RunningMember,
+    store: Store,
 }
 
 impl Running {
@@ -144,9 +144,9 @@ impl Running {
         self.api.flush_audit_log();
     }
 
-    /// Returns the Raft node.
-    pub fn node(&self) -> &Node {
-        &self.member.handle().node
+    /// Returns the store.
+    pub fn store(&self) -> &Store {
+        &self.store
     }
 
     /// Shuts down gracefully: stops accepting requests, drains those in flight, then stops Raft and flushes the state.
@@ -155,20 +155,20 @@ impl Running {
     }
 
     /// Like [`stop`](Self::stop), but waits at most `timeout` for connections to drain.
-    pub async fn stop_within(mut self, mut timeout: Duration) {
+    pub async fn stop_within(self, mut timeout: Duration) {
         self.stopping.send_replace(true);
         // Watches never end on their own. Close them now, so that shutdown does not wait for their connections.
-        self.node().hub().close();
+        self.store.hub().close();
         for listeners in self.listeners {
             let start_time = Instant::now();
             listeners.stop(timeout).await;
             timeout = timeout.saturating_sub(start_time.elapsed());
         }
-        self.member.stop();
+        self.store.clone().shutdown().await;
         self.shards.stop();
         self.api.flush_audit_log();
         drop(self.api);
-        drop(self.member);
+        drop(self.store);
     }
 }
 
@@ -206,8 +206,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     });
     let cluster_state = cluster_state.transpose().map_err(StartError::Managed)?;
     let client_tls = certificates::open(config.client_tls.clone())?;
-    let prepared =
-        PreparedMember::open(config.store.clone(), files).map_err(|error| match &error {
+    let prepared = Builder::from(config.store.clone())
+        .open()
+        .map_err(|error| match &error {
             MemberError::DataDir(DataDirError::EtcdDataDir(member)) => StartError::EtcdDataDir {
                 message: error.to_string(),
                 instructions: etcd_migration::instructions(&config, member),
@@ -234,18 +235,14 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         .max_by_key(|bound| bound.schemes.tls)
         .map_or(0, |bound| bound.address.port());
 
-    let member = prepared.start(Arc::default())?;
-    let node = member.handle().node.clone();
-    let tls_configs = [
-        client_tls.clone(),
-        member.peer_tls().cloned(),
-        api_tls.clone(),
-    ];
+    let peer_tls = prepared.peer_tls().cloned();
+    let store = prepared.start()?;
+    let tls_configs = [client_tls.clone(), peer_tls, api_tls.clone()];
     let tls_configs: Vec<_> = tls_configs.into_iter().flatten().collect();
-    certificates::export_expiry(node.metrics(), tls_configs.clone());
+    certificates::export_expiry(store.metrics(), tls_configs.clone());
 
     let (stopping, stop_rx) = tokio::sync::watch::channel(false);
-    let endpoints = Arc::new(Endpoints::new(node.clone(), config.store.request_timeout));
+    let endpoints = Arc::new(Endpoints::new(store.clone(), config.store.request_timeout));
     let access = AccessController::new(&config.cors, &config.host_whitelist);
     let http_handler = HttpHandler::new(endpoints.clone(), access, config.has_gateway);
     let (warning, warning_rx) = tokio::sync::watch::channel(None);
@@ -256,16 +253,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         warning_rx,
     );
     let authenticator = Authenticator::start(tokens, config.bcrypt_cost)?;
-    node.sessions().reset(config.auth_token_ttl);
-    let service = Router::new(
-        member.handle().clone(),
-        http_handler,
-        authenticator,
-        options,
-        stop_rx,
-    );
+    store.sessions().reset(config.auth_token_ttl);
+    let service = Router::new(store.clone(), http_handler, authenticator, options, stop_rx);
     let shards = Shards::start(config.client_shards)?;
-    member.monitor_quorum();
     shards.handles()[0].spawn(restarting("certificate monitor", move || {
         certificates::monitor_expiry(tls_configs.clone())
     }));
@@ -277,9 +267,9 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         bundles: bundles.clone(),
         warning,
     };
-    let api = Arc::new(apiserver::build(&node, &config, parts)?);
+    let api = Arc::new(apiserver::build(&store, &config, parts)?);
     let has_objects =
-        !config.listen_api_urls.is_empty() || registry_guard::is_set(&node.reader().view());
+        !config.listen_api_urls.is_empty() || registry_guard::MARKER.is_set(&store.reader().view());
     if has_objects && !config.listen_client_urls.is_empty() {
         certificates::log_registry_guard(&config);
     }
@@ -300,12 +290,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     };
     let api_listeners = if let Some(state) = cluster_state {
         let on_write = Box::new(move || bundles.reload());
-        let manager = Arc::new(Manager::new(
-            config.clone(),
-            member.handle().clone(),
-            state,
-            on_write,
-        ));
+        let manager = Arc::new(Manager::new(config.clone(), store.clone(), state, on_write));
         let task = manager.clone();
         shards.handles()[0].spawn(restarting("cluster manager", move || task.clone().run()));
         let kubernetes = (!config.listen_api_urls.is_empty()).then(|| api.clone());
@@ -338,7 +323,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         shards,
         stopping,
         api,
-        member,
+        store,
     })
 }
 
@@ -372,7 +357,7 @@ fn service_options(
         warning,
         guard: match (config.guards_registry, config.listen_api_urls.is_empty()) {
             (false, _) => Enforcement::Never,
-            (true, true) => Enforcement::IfMarked,
+            (true, true) => Enforcement::IfMarked(&registry_guard::MARKER),
             (true, false) => Enforcement::Always,
         },
     }
@@ -436,7 +421,7 @@ mod tests {
             url: "http://127.0.0.1:1".to_owned(),
             source,
         };
-        let message = holdfast_store::internal::types::error_chain(&error);
+        let message = holdfast_api::error_chain(&error);
         assert!(
             message.starts_with("cannot listen on http://127.0.0.1:1 (another etcd"),
             "{message}"

@@ -5,10 +5,10 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
+use holdfast_net::rlimit;
 use holdfast_net::url::ListenUrl;
-use holdfast_store::internal::runtime::rlimit;
-use holdfast_store::internal::storage::data_dir::is_quarantined;
-use holdfast_store::internal::version::{ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::data_dir::is_quarantined;
+use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
 use tokio::runtime::Handle;
 
 use super::banner::banner;
@@ -74,7 +74,7 @@ fn serve(config: Config) -> ExitCode {
         let running = match started.map_err(io::Error::other) {
             Ok(Ok(running)) => running,
             Ok(Err(error)) if error.is_quarantine() => {
-                return quarantine::serve(&saved_config, &holdfast_store::internal::types::error_chain(&error), &mut signals).await;
+                return quarantine::serve(&saved_config, &holdfast_api::error_chain(&error), &mut signals).await;
             }
             // The member was quarantined during startup, because of what another member reported.
             Ok(Err(_)) if is_quarantined(&saved_config.store.data_dir) => return reexec(),
@@ -112,7 +112,7 @@ fn serve(config: Config) -> ExitCode {
         logging::release(false);
         let exit_cause = tokio::select! {
             name = signals.next() => Ok(name),
-            reason = running.node().failed() => Err(reason),
+            reason = running.store().stopped() => Err(reason.to_string()),
         };
         match exit_cause {
             Ok(name) => {
@@ -156,7 +156,7 @@ async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
     tokio::select! {
         stopped = stopped => {
             if let Err(error) = stopped {
-                tracing::error!(error = holdfast_store::internal::types::error_chain(&error), "shutdown failed");
+                tracing::error!(error = holdfast_api::error_chain(&error), "shutdown failed");
                 return ExitCode::FAILURE;
             }
             tracing::info!("stopped");
@@ -175,7 +175,7 @@ async fn stop(running: Running, signals: &mut Signals) -> ExitCode {
 
 /// Reports a startup failure with a structured log line and, on a terminal, a plain message.
 fn fail(error: &StartError) -> ExitCode {
-    let message = holdfast_store::internal::types::error_chain(error);
+    let message = holdfast_api::error_chain(error);
     tracing::error!(target: logging::FATAL, error = message, "cannot start");
     if io::stderr().is_terminal() {
         logging::flush();

@@ -93,10 +93,9 @@ pub(super) async fn serve(config: &Config, reason: &str, signals: &mut Signals) 
         });
         match listening {
             Ok(listening) => listeners.push(listening),
-            Err(error) => tracing::warn!(
-                error = holdfast_store::internal::types::error_chain(&error),
-                "cannot listen"
-            ),
+            Err(error) => {
+                tracing::warn!(error = holdfast_api::error_chain(&error), "cannot listen")
+            }
         }
     }
     systemd::notify("READY=1\nSTATUS=quarantined");

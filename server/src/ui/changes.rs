@@ -14,7 +14,7 @@ use holdfast_machinery::json::{Text, Value, json};
 use holdfast_machinery::meta::time::timestamp;
 use holdfast_net::body::Body;
 use holdfast_net::panics;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Response};
 use http_body_util::StreamBody;
@@ -42,7 +42,7 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// The state of one stream.
 struct ChangeStream {
-    node: Node,
+    store: Store,
     storage: Arc<dyn Storage>,
     resource_set: watch::Receiver<Arc<ResourceSet>>,
     /// Changes up to this revision predate the request, so their time must be looked up.
@@ -70,7 +70,7 @@ impl Ui {
             .watch(WatchRequest::after(KeyRange::All, since));
         let stream = ChangeStream {
             storage: self.storage.clone(),
-            node: self.node.clone(),
+            store: self.store.clone(),
             resource_set,
             start_revision: snapshot.revision,
             viewer,
@@ -118,7 +118,7 @@ impl ChangeStream {
     fn encode_events(&self, events: &[Event]) -> Bytes {
         let now = timestamp(self.storage.now());
         let mut lines = Vec::new();
-        let may_see_etcd_keys = self.viewer.may_see_etcd_keys(&self.node);
+        let may_see_etcd_keys = self.viewer.may_see_etcd_keys(&self.store);
         for event in events {
             let kv = &event.kv;
             if !may_see_etcd_keys && !kv.key.starts_with(OBJECT_PREFIX.as_bytes()) {

@@ -6,7 +6,7 @@ use holdfast_apiserver::storage::{RangeRequest, Snapshot};
 use holdfast_apiserver::{Query, ResourceSet};
 use holdfast_machinery::json::{Value, json};
 use holdfast_machinery::meta::status::Status;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
 
 use super::{Ui, Viewer};
 
@@ -54,7 +54,7 @@ impl Ui {
             }));
         }
         let mut etcd_key_count = 0;
-        for range in etcd_key_ranges(viewer, &self.node) {
+        for range in etcd_key_ranges(viewer, &self.store) {
             etcd_key_count += self.storage.range(&snapshot, &request(range, true))?.count;
         }
         Ok(json!({
@@ -73,7 +73,7 @@ impl Ui {
         let limit = limit.clamp(1, MAX_KEYS);
         let snapshot = self.storage.snapshot();
         let mut keys: Vec<Value> = Vec::new();
-        for range in etcd_key_ranges(viewer, &self.node) {
+        for range in etcd_key_ranges(viewer, &self.store) {
             let range_request = RangeRequest {
                 keys_only: true,
                 // Request one extra key to find out whether there are more.
@@ -104,9 +104,9 @@ impl Ui {
     }
 }
 
-fn etcd_key_ranges(viewer: Viewer, node: &Node) -> impl Iterator<Item = [&'static str; 2]> {
+fn etcd_key_ranges(viewer: Viewer, store: &Store) -> impl Iterator<Item = [&'static str; 2]> {
     viewer
-        .may_see_etcd_keys(node)
+        .may_see_etcd_keys(store)
         .then_some(ETCD_KEY_RANGES)
         .into_iter()
         .flatten()

@@ -52,7 +52,7 @@ impl Ui {
                 .map_err(StorageError::into_read_status)?;
         }
         let snapshot = self.storage.snapshot();
-        if is_etcd_key && !viewer.may_see_etcd_keys(&self.node) {
+        if is_etcd_key && !viewer.may_see_etcd_keys(&self.store) {
             let message = "keys outside /registry/ are shown only to system:masters, and only while etcd's authentication is \
                            disabled; read them with etcdctl";
             return Err(Status::new(Reason::Forbidden, message));

@@ -6,9 +6,8 @@ use futures_util::future::{join, join_all};
 use holdfast_machinery::json::{Value, json};
 use holdfast_net::dialer::Dialer;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::types::{LeaderView, PeerStatus};
-use holdfast_store::internal::version::ETCD_VERSION;
+use holdfast_store::Store;
+use holdfast_store::request::{LeaderView, PeerStatus};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -33,7 +32,7 @@ impl Ui {
         {
             return value.clone();
         }
-        let value = query_members(&self.node, &self.dialer).await;
+        let value = query_members(&self.store, &self.dialer).await;
         *last = Some((Instant::now(), value.clone()));
         value
     }
@@ -46,9 +45,9 @@ struct Row {
     response: Result<StatusResponse, EndpointError>,
 }
 
-async fn query_members(node: &Node, dialer: &Dialer) -> Value {
-    let view = node.reader().view();
-    let local = node.status();
+async fn query_members(store: &Store, dialer: &Dialer) -> Value {
+    let view = store.reader().view();
+    let local = store.status();
     let mut members = view.members.list();
     if members.is_empty() {
         // The membership is not known yet. Show at least this member.
@@ -62,9 +61,9 @@ async fn query_members(node: &Node, dialer: &Dialer) -> Value {
     let rows = join_all(
         members
             .into_iter()
-            .map(|member| query_member(node, dialer, member)),
+            .map(|member| query_member(store, dialer, member)),
     );
-    let (rows, leader_view) = join(rows, node.leader_view()).await;
+    let (rows, leader_view) = join(rows, store.leader_view()).await;
     // Without a leader, the leader's view is empty.
     let leader_view = leader_view.unwrap_or_default();
     let members: Vec<Value> = rows
@@ -78,17 +77,17 @@ async fn query_members(node: &Node, dialer: &Dialer) -> Value {
         "term": local.term,
         "revision": view.revision,
         "compacted": view.compact_revision.max(0),
-        "version": holdfast_store::internal::version::HOLDFAST_VERSION,
+        "version": holdfast_store::version::HOLDFAST_VERSION,
         "members": members,
-        "timeMs": node.wall_ms(),
-        "writes": totals(node, "apiserver_request_duration_seconds"),
-        "syncs": totals(node, "etcd_disk_wal_fsync_duration_seconds"),
+        "timeMs": store.wall_ms(),
+        "writes": totals(store, "apiserver_request_duration_seconds"),
+        "syncs": totals(store, "etcd_disk_wal_fsync_duration_seconds"),
     })
 }
 
 /// Returns the count and the sum of a histogram, without reads. The page plots their differences.
-fn totals(node: &Node, histogram: &str) -> Value {
-    let families = node.metrics().registry().gather();
+fn totals(store: &Store, histogram: &str) -> Value {
+    let families = store.metrics().registry().gather();
     let series = families
         .iter()
         .filter(|family| family.name() == histogram)
@@ -107,10 +106,10 @@ fn totals(node: &Node, histogram: &str) -> Value {
     json!({ "count": count, "seconds": seconds })
 }
 
-async fn query_member(node: &Node, dialer: &Dialer, member: Member) -> Row {
-    let is_local = member.id == node.status().member_id;
+async fn query_member(store: &Store, dialer: &Dialer, member: Member) -> Row {
+    let is_local = member.id == store.status().member_id;
     let response = if is_local {
-        Ok(local_status(node))
+        Ok(local_status(store))
     } else {
         query_remote_status(dialer, &member).await
     };
@@ -137,27 +136,15 @@ async fn query_remote_status(
 }
 
 /// Returns the status of this member, in the form in which other members report theirs.
-fn local_status(node: &Node) -> StatusResponse {
-    let status = node.status();
-    let (quota, space) = (&node.write_gate().quota, &node.write_gate().space);
-    let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let view = node.reader().view();
+fn local_status(store: &Store) -> StatusResponse {
+    let (local, view) = (store.status_message(), store.reader().view());
     let alarms = view.alarms.list(0).into_iter().map(|alarm| {
         let alarm_type = alarm.alarm().as_str_name();
         format!("alarm {alarm_type} of member {:x}", alarm.member_id)
     });
     StatusResponse {
-        header: Some(node.header(view.revision)),
-        version: ETCD_VERSION.to_owned(),
-        db_size: bytes(quota.size()),
-        db_size_in_use: bytes(quota.size_in_use()),
-        leader: status.leader,
-        raft_index: status.committed_index,
-        raft_term: status.term,
-        raft_applied_index: status.applied_index,
-        is_learner: status.is_learner,
-        errors: alarms.chain(space.warning()).collect(),
-        ..StatusResponse::default()
+        errors: alarms.chain(local.errors).collect(),
+        ..local
     }
 }
 

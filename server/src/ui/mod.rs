@@ -22,7 +22,7 @@ use holdfast_machinery::meta::status::Status;
 use holdfast_machinery::meta::time::timestamp;
 use holdfast_net::body::Body;
 use holdfast_net::dialer::Dialer;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 
@@ -47,7 +47,7 @@ const SECURITY_HEADERS: [(HeaderName, &str); 3] = [
 
 /// The web UI, as an extension of the API server.
 pub(crate) struct Ui {
-    node: Node,
+    store: Store,
     storage: Arc<dyn Storage>,
     members_cache: members::MembersCache,
     /// Connects to the client ports of other members.
@@ -55,9 +55,9 @@ pub(crate) struct Ui {
 }
 
 impl Ui {
-    pub(crate) fn new(node: Node, storage: Arc<dyn Storage>, dialer: Dialer) -> Self {
+    pub(crate) fn new(store: Store, storage: Arc<dyn Storage>, dialer: Dialer) -> Self {
         Self {
-            node,
+            store,
             storage,
             members_cache: members::MembersCache::default(),
             dialer,
@@ -112,8 +112,8 @@ struct Viewer {
 
 impl Viewer {
     /// Returns whether keys outside `/registry/` may be shown. RBAC does not cover them, and the user has no etcd role.
-    fn may_see_etcd_keys(self, node: &Node) -> bool {
-        self.is_admin && !node.reader().view().auth.is_enabled()
+    fn may_see_etcd_keys(self, store: &Store) -> bool {
+        self.is_admin && !store.reader().view().auth.is_enabled()
     }
 }
 

@@ -157,7 +157,7 @@ async fn an_unread_stream_does_not_hold_its_revision_for_long() {
     let fixture = Fixture::start().await;
     let past = fixture.client.put("other", "1").await.unwrap();
     let now = fixture.client.put("other", "2").await.unwrap();
-    let reader = fixture.running.node().reader().clone();
+    let reader = fixture.running.store().reader().clone();
     assert_eq!(reader.oldest_needed(), now);
     let mut requests = fixture.connect().await;
     let historical = RangeRequest {

@@ -10,8 +10,8 @@ use holdfast_net::shard::Shards;
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_proto::etcd::etcdserverpb::watch_request::RequestUnion;
 use holdfast_state::ChangeSet;
-use holdfast_store::internal::runtime::{SystemClock, ThreadExecutor, WorkerExecutor};
-use holdfast_store::internal::watch::{Hub, Identity, Options};
+use holdfast_store::simulation::{SystemClock, ThreadExecutor, WorkerExecutor};
+use holdfast_store::watch::{Hub, Identity, Options};
 use http_body_util::BodyExt;
 
 use super::harness::{Harness, Inbound, ResponseBody, open_stream};

@@ -24,10 +24,10 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{
     BATCH_FORMAT, ChangeSet, Entry, FEATURE_LEVEL, LogId, Payload, StateEngine, StateMachine,
 };
-use holdfast_store::internal::auth::Caller;
-use holdfast_store::internal::metrics::Metrics;
-use holdfast_store::internal::runtime::{BackgroundWorker, Clock};
-use holdfast_store::internal::watch::{CatchUpWorker, Hub, HubWorker, Identity, Options};
+use holdfast_store::auth::Caller;
+use holdfast_store::metrics::Metrics;
+use holdfast_store::simulation::{BackgroundWorker, Clock};
+use holdfast_store::watch::{CatchUpWorker, Hub, HubWorker, Identity, Options};
 use http_body::{Body, Frame};
 use parking_lot::Mutex;
 use prost::Message;

@@ -1,7 +1,7 @@
 //! Regression tests for the watch bugs that etcd's robustness suite can reproduce. See the table in `docs/internals/fault-tests.md`.
 
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
-use holdfast_store::internal::watch::Options;
+use holdfast_store::watch::Options;
 
 use super::harness::{Client, Edit, Harness};
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_store::internal::runtime::BackgroundWorker;
-use holdfast_store::internal::watch::{KeyRange, Options};
+use holdfast_store::simulation::BackgroundWorker;
+use holdfast_store::watch::{KeyRange, Options};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 

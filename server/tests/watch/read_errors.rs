@@ -8,7 +8,7 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::engine::{Batch, StateEngine, Visitor};
 use holdfast_state::schema::ColumnFamily;
 use holdfast_state::{ChangeSet, StoreError};
-use holdfast_store::internal::watch::Options;
+use holdfast_store::watch::Options;
 use parking_lot::Mutex;
 
 use super::harness::{Client, Harness};

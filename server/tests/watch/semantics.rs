@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use holdfast_proto::etcd::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use holdfast_state::engine::memory::MemoryEngine;
-use holdfast_store::internal::runtime::BackgroundWorker;
-use holdfast_store::internal::watch::Options;
+use holdfast_store::simulation::BackgroundWorker;
+use holdfast_store::watch::Options;
 
 use super::harness::{Client, Harness};
 

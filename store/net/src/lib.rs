@@ -10,6 +10,7 @@ pub mod jwt;
 pub mod listener;
 pub mod offload;
 pub mod panics;
+pub mod rlimit;
 pub mod shard;
 pub mod tls;
 pub mod url;

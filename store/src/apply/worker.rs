@@ -12,7 +12,7 @@ use holdfast_state::{Auth, Entry, Reader, SnapshotMeta, StateEngine, StateMachin
 use tokio::sync::oneshot;
 
 use super::{Applied, Observer};
-use crate::auth::{Sessions, registry_guard};
+use crate::auth::{Marker, Sessions};
 use crate::runtime::{BackgroundWorker, Queue, Runtime};
 use crate::storage::databases::Databases;
 use crate::storage::gc::GcHandle;
@@ -110,6 +110,8 @@ pub(crate) struct Outputs {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) gc: GcHandle,
     pub(crate) databases: Arc<Databases>,
+    /// The hub is told when this is set or cleared.
+    pub(crate) marker: Option<&'static Marker>,
     pub(crate) observer: Box<dyn Observer>,
 }
 
@@ -123,8 +125,8 @@ pub(crate) struct ApplyWorker {
     queue: Arc<Queue<ApplyJob>>,
     /// The users and roles as of the last notification to the hub.
     auth: Arc<Auth>,
-    /// Whether the registry guard was set as of the last notification to the hub.
-    is_registry_guarded: bool,
+    /// Whether the store was marked as of the last notification to the hub.
+    is_marked: bool,
     /// The compact revision last passed to garbage collection.
     compacted: i64,
     /// The cluster feature level that was last logged.
@@ -150,7 +152,7 @@ impl ApplyWorker {
         let worker = Self {
             feature_level: machine.feature_level(),
             auth: view.auth.clone(),
-            is_registry_guarded: registry_guard::is_set(&view),
+            is_marked: outputs.marker.is_some_and(|marker| marker.is_set(&view)),
             machine,
             reader,
             member_id,
@@ -228,9 +230,14 @@ impl ApplyWorker {
     /// Notifies the hub if permissions have changed, because some watchers may have to be cancelled.
     fn check_auth_changes(&mut self) {
         let view = self.reader.view();
-        let (auth, is_registry_guarded) = (&view.auth, registry_guard::is_set(&view));
-        if !Arc::ptr_eq(auth, &self.auth) || is_registry_guarded != self.is_registry_guarded {
-            self.is_registry_guarded = is_registry_guarded;
+        let (auth, is_marked) = (
+            &view.auth,
+            self.outputs
+                .marker
+                .is_some_and(|marker| marker.is_set(&view)),
+        );
+        if !Arc::ptr_eq(auth, &self.auth) || is_marked != self.is_marked {
+            self.is_marked = is_marked;
             self.auth = auth.clone();
             self.outputs
                 .applied

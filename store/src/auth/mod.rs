@@ -1,16 +1,16 @@
 //! The identity of a caller, and the sessions of authenticated clients.
 
-pub mod registry_guard;
+mod guard;
 mod sessions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use guard::{Enforcement, Marker, WatchRule};
 use holdfast_state::Auth;
 use holdfast_state::auth::Caller as ResolvedCaller;
 use holdfast_state::types::auth_error::AuthError;
-pub(crate) use sessions::Sessions;
-pub use sessions::{Session, new_token};
+pub use sessions::{Session, Sessions, new_token};
 
 /// The claims of a token.
 #[derive(Debug, PartialEq, Eq)]

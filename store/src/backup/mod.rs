@@ -2,7 +2,7 @@
 
 pub mod file;
 pub mod restore;
-pub mod save;
+pub(crate) mod save;
 
 /// The error of an operation on a snapshot file. Its message is meant for the operator.
 pub type BackupError = Box<dyn std::error::Error + Send + Sync>;

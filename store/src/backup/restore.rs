@@ -17,7 +17,8 @@ use holdfast_state::{LogId, Membership, StateEngine, StoredMembership, Vote};
 use parking_lot::Mutex;
 
 use super::{BackupError, Progress, file};
-use crate::bootstrap::{Config, InitialCluster, bootstrap, ids};
+use crate::config::Config;
+use crate::membership::{InitialCluster, bootstrap, ids};
 use crate::storage::data_dir::{Identity, RestoreDir};
 use crate::version::ETCD_CLUSTER_VERSION;
 

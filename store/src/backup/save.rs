@@ -5,12 +5,12 @@ use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
 use std::path::Path;
 
 use holdfast_proto::etcd::etcdserverpb::Member;
+use holdfast_state::Reader;
 use holdfast_state::backup::export::{self, ExportError, ExportStats};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::BackupError;
-use crate::bootstrap::MemberHandle;
 
 /// Memory for sorting the state; the rest is sorted on disk.
 const SORT_BYTES: usize = 64 << 20;
@@ -23,14 +23,14 @@ const DISK_RESERVE_BYTES: u64 = 512 << 20;
 const CLAIMED_VERSION: &str = "3.6.0";
 
 /// Writes a snapshot with its checksum to `path`, atomically and durably. Returns its revision.
-pub(crate) fn save(handle: &MemberHandle, path: &Path) -> Result<i64, BackupError> {
+pub(crate) fn save(reader: &Reader, own: &Member, path: &Path) -> Result<i64, BackupError> {
     let failed = |error: io::Error| format!("cannot write {}: {error}", path.display());
     let directory = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
         .unwrap_or(Path::new("."));
     let mut file = tempfile::NamedTempFile::new_in(directory).map_err(failed)?;
-    let exported = export(handle, file.as_file_mut(), directory, || Ok(()))?;
+    let exported = export(reader, own, file.as_file_mut(), directory, || Ok(()))?;
     append_checksum(file.as_file_mut()).map_err(failed)?;
     file.persist(path).map_err(|error| failed(error.error))?;
     File::open(directory)
@@ -56,17 +56,17 @@ fn append_checksum(file: &mut File) -> io::Result<()> {
 ///
 /// `dir` holds a temporary file, and the export fails if its volume runs low on space. `check_cancelled` is called
 /// periodically, and its error aborts the export.
-pub fn export(
-    handle: &MemberHandle,
+pub(crate) fn export(
+    reader: &Reader,
+    own: &Member,
     out: &mut File,
     dir: &Path,
     check_cancelled: impl Fn() -> Result<(), String>,
 ) -> Result<ExportStats, ExportError> {
-    let node = &handle.node;
     let options = export::Options {
         storage_version: CLAIMED_VERSION.to_owned(),
         cluster_version: CLAIMED_VERSION.to_owned(),
-        initial_members: [Member::clone(&handle.own)].into_iter().collect(),
+        initial_members: [own.clone()].into_iter().collect(),
         encode_member: attributes,
         sort_bytes: SORT_BYTES,
     };
@@ -86,7 +86,7 @@ pub fn export(
     check().map_err(ExportError::Cancelled)?;
     let temporary = tempfile::tempfile_in(dir)?;
     let out = BufWriter::with_capacity(1 << 20, out);
-    let (mut out, exported) = export::export(node.reader(), out, &temporary, &options, &mut check)?;
+    let (mut out, exported) = export::export(reader, out, &temporary, &options, &mut check)?;
     out.flush()?;
     Ok(exported)
 }

@@ -11,7 +11,7 @@ mod divergence;
 mod handshake;
 mod local_member;
 pub(crate) mod scrub;
-pub mod startup_check;
+pub(crate) mod startup_check;
 
 pub(crate) use self::corruption_check::CorruptionChecker;
 pub(crate) use self::divergence::Divergence;

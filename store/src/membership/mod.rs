@@ -1,13 +1,17 @@
 //! Keeps the Raft configuration in step with the member table, which is a part of the replicated state.
 //!
+//! - `initial`, `ids`: the first members, and the IDs of members and clusters.
 //! - `checks`: rejects changes of the table that would endanger the quorum.
 //! - `reconciler`: changes the Raft configuration, on the leader.
 //! - `watcher`: acts on changes of the table, on every member.
 
 pub(crate) mod checks;
+pub(crate) mod ids;
+mod initial;
 mod reconciler;
 mod watcher;
 
+pub(crate) use self::initial::{InitialCluster, bootstrap};
 pub(crate) use self::reconciler::{Reconciler, has_live_majority};
 pub(crate) use self::watcher::{REMOVED_MESSAGE, Watcher};
 use crate::apply::Applied;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Node;
+use super::Store;
 use crate::leadership::Transfer;
 use crate::membership;
 use crate::runtime::Phase;
@@ -16,7 +16,7 @@ const SAVE_PROGRESS_TICKS: u32 = 5;
 
 /// Runs until the node shuts down.
 pub(super) async fn run(
-    node: Node,
+    node: Store,
     mut transfer: Transfer,
     mut members: membership::Watcher,
     mut retention: LogRetention,

@@ -3,9 +3,10 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use holdfast_api::{Error, ErrorKind};
 use holdfast_state::wal::Wal;
 
-use super::Node;
+use super::Store;
 use super::maintenance::TICK_INTERVAL;
 use crate::apply::{ApplyHandle, FlushHandle};
 use crate::leadership::Leadership;
@@ -17,6 +18,8 @@ use crate::storage::disk_monitor::DiskSpace;
 use crate::storage::gc::GcHandle;
 use crate::storage::peer_progress::PeerProgressStore;
 use crate::watch::Hub;
+
+pub(super) const STOPPED_MESSAGE: &str = "the store has stopped";
 
 /// The queues of a node's requests and workers, which must be closed even if it fails to start.
 #[derive(Clone)]
@@ -56,9 +59,51 @@ impl Queues {
     }
 }
 
-impl Node {
+impl Store {
+    /// Shuts the member down, for all clones and clients.
+    ///
+    /// A leader first transfers leadership. Pending requests fail and watches end. When this returns, the member's
+    /// threads have ended and the peer port is closed. The data directory is unlocked once no clone of the store is
+    /// left; clients do not count. RocksDB's two background threads and the TLS handshake threads are shared by the
+    /// whole process, and stay.
+    pub async fn shutdown(self) {
+        let Some(owner) = self.owner.clone() else {
+            return self.stop_parts().await;
+        };
+        drop(self);
+        if let Err(error) = tokio::task::spawn_blocking(move || owner.stop()).await {
+            tracing::error!(%error, "shutdown failed");
+        }
+    }
+
+    /// Waits until the member stops, and returns the reason.
+    ///
+    /// A member stops by itself if its disk fails, if its data is corrupt, if one of its threads panics, or if it is
+    /// removed from the cluster. When this returns, Raft has stopped and the peer port is closed, so the other members
+    /// elect a leader without it. It keeps its data directory until it is shut down or dropped.
+    pub fn stopped(&self) -> impl Future<Output = Error> + use<> {
+        let supervisor = self.inner.runtime.supervisor.clone();
+        async move {
+            supervisor.reached(Phase::Stopped).await;
+            Error::new(
+                ErrorKind::Stopped,
+                supervisor.failure().unwrap_or(STOPPED_MESSAGE),
+            )
+        }
+    }
+
+    /// Returns the reason if the member has failed. It then serves no requests.
+    pub fn failure(&self) -> Option<String> {
+        self.inner.runtime.supervisor.failure().map(str::to_owned)
+    }
+
+    /// Makes the member fail, as when its state cannot be read.
+    pub fn stop_with_error(&self, reason: String) {
+        self.inner.runtime.supervisor.fail(reason);
+    }
+
     /// Stops Raft, flushes the state to disk and stops the workers. Pending requests fail.
-    pub async fn shutdown(&self) {
+    pub(super) async fn stop_parts(&self) {
         let node = &self.inner;
         let (runtime, queues, wal) = (&node.runtime, &node.queues, &node.queues.wal);
         runtime.supervisor.advance(Phase::ShuttingDown);

@@ -17,7 +17,7 @@ mod tests;
 mod types;
 mod wire;
 
-pub use openraft::AsyncRuntime;
+pub(crate) use openraft::AsyncRuntime;
 
 pub(crate) use self::handle::{Config, ConfigChange, LeaderState, Raft, Trigger};
 pub(crate) use self::log_storage::LogStorage;

@@ -4,7 +4,6 @@
 //! them on one thread in any order.
 
 pub(crate) mod batch_queue;
-pub mod rlimit;
 mod supervisor;
 mod tasks;
 pub(crate) mod throttle;

@@ -1,6 +1,6 @@
 //! Makes a node fail-stop: an error, a panic or an early return of any of its tasks and threads stops all of them.
 //!
-//! The supervisor records the first failure. The Raft thread acts on it (`node/thread.rs`), and only then reports the
+//! The supervisor records the first failure. The Raft thread acts on it (`node/start/thread.rs`), and only then reports the
 //! node as stopped.
 
 use std::any::Any;

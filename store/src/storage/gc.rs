@@ -41,7 +41,7 @@ impl Default for Options {
 
 /// A handle to the GC worker. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct GcHandle {
+pub(crate) struct GcHandle {
     shared: Arc<Shared>,
 }
 
@@ -102,12 +102,12 @@ impl GcHandle {
     }
 
     /// Returns the revision before which the engine may drop superseded versions.
-    pub fn horizon(&self) -> i64 {
+    pub(crate) fn horizon(&self) -> i64 {
         self.shared.horizon.load(Ordering::Relaxed)
     }
 
     /// Returns the revision before which everything has been removed.
-    pub fn collected(&self) -> i64 {
+    pub(crate) fn collected(&self) -> i64 {
         self.shared.collected.load(Ordering::Relaxed)
     }
 

@@ -3,16 +3,16 @@
 //! [`write_gate`] decides whether a write is accepted, based on the [`quota`] and the [`disk_monitor`]. [`compactor`]
 //! schedules compactions, [`gc`] removes compacted history, and [`scrub`] verifies checksums.
 
-pub mod compactor;
-pub mod data_dir;
+pub(crate) mod compactor;
+pub(crate) mod data_dir;
 pub(crate) mod databases;
-pub mod defragment;
+pub(crate) mod defragment;
 pub(crate) mod disk_monitor;
 pub(crate) mod fsync_latency;
-pub mod gc;
+pub(crate) mod gc;
 pub(crate) mod instrumented;
 pub(crate) mod log_pins;
-pub mod peer_progress;
+pub(crate) mod peer_progress;
 pub(crate) mod quota;
 pub(crate) mod reclaim;
 pub(crate) mod wal;

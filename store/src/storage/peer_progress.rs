@@ -27,13 +27,13 @@ use tokio::sync::oneshot;
 use crate::runtime::{BackgroundWorker, Queue};
 
 /// The file name in the member directory.
-pub const FILE: &str = "remembered.json";
+pub(crate) const FILE: &str = "remembered.json";
 /// The next version is written to this preallocated file, so that saving works on a full disk.
 const SPARE: &str = "remembered.json.new";
 /// The previous version, until it becomes the spare file.
 const OLD: &str = "remembered.json.old";
 /// All file names.
-pub const FILES: [&str; 3] = [SPARE, OLD, FILE];
+pub(crate) const FILES: [&str; 3] = [SPARE, OLD, FILE];
 
 /// The remedy for a member that has lost data.
 pub(crate) const REPLACE_MEMBER_HINT: &str = "replace this one: etcdctl member remove, etcdctl member add, then start it with a new data directory and --initial-cluster-state=existing; keep the old directory until you are sure that no data is missing";
@@ -356,7 +356,7 @@ impl PeerProgressStore {
 
 /// The local member's own progress.
 #[derive(Clone, Copy, Debug)]
-pub struct LocalProgress<'a> {
+pub(crate) struct LocalProgress<'a> {
     /// All its boot IDs, including the current one.
     pub boot_ids: &'a BTreeSet<u64>,
     /// Its current term.
@@ -367,7 +367,7 @@ pub struct LocalProgress<'a> {
 
 impl LocalProgress<'_> {
     /// Describes what this member has lost compared with a peer's record of it, if anything.
-    pub fn find_lost_data(&self, recorded: &PeerProgress) -> Option<String> {
+    pub(crate) fn find_lost_data(&self, recorded: &PeerProgress) -> Option<String> {
         if let Some(boot_id) = recorded
             .boot_ids
             .iter()
@@ -397,7 +397,7 @@ impl LocalProgress<'_> {
 }
 
 /// Persists a [`PeerProgressStore`] in the background.
-pub struct PeerProgressWorker(pub Arc<PeerProgressStore>);
+pub(crate) struct PeerProgressWorker(pub Arc<PeerProgressStore>);
 
 impl BackgroundWorker for PeerProgressWorker {
     fn step(&mut self) -> bool {

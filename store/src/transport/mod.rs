@@ -11,7 +11,7 @@
 pub(crate) mod addresses;
 pub(crate) mod authorization;
 pub(crate) mod client;
-pub mod handshake;
+pub(crate) mod handshake;
 pub(crate) mod identity;
 pub(crate) mod server;
 

@@ -18,7 +18,7 @@ use super::ring;
 use super::watch_spec::KeyRange;
 use super::watch_spec::WatchSpec;
 use crate::auth::Caller;
-use crate::auth::registry_guard::WatchRule;
+use crate::auth::WatchRule;
 use crate::runtime::{BackgroundWorker, Clock, Queue};
 
 /// While no stream is open, the worker is not woken until this much has been published.

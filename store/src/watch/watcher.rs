@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::outbox::{Item, Outbox};
 use super::watch_spec::WatchSpec;
 use crate::auth::Caller;
-use crate::auth::registry_guard::WatchRule;
+use crate::auth::WatchRule;
 
 /// A cursor in the history of some keys.
 pub(super) struct Watcher {

@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
-use holdfast_store::internal::bootstrap::handle_of;
+use holdfast_client::{ListOptions, MemberId};
 use holdfast_store::{Builder, ErrorKind, Store};
 use holdfast_testkit::certificates::CertificateAuthority;
 use holdfast_testkit::eventually_async;
 
-use crate::{kind, peer_url, value};
+use crate::{client, kind, peer_url, value};
 
 const NAMES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -30,16 +29,12 @@ async fn start_three(scheme: &str, configure: impl Fn(Builder, &str) -> Builder)
 }
 
 async fn leader(stores: &[Store]) -> usize {
-    let find = async || {
-        stores
-            .iter()
-            .position(|store| store.status().unwrap().is_leader())
-    };
+    let find = async || stores.iter().position(|store| store.status().is_leader);
     eventually_async("a leader", find).await
 }
 
 async fn put(store: &Store, key: &str, value: &str) {
-    eventually_async("a write", async || store.put(key, value).await).await;
+    eventually_async("a write", async || client(store).put(key, value).await).await;
 }
 
 #[tokio::test]
@@ -56,37 +51,32 @@ async fn a_cluster_with_peer_tls_survives_the_loss_of_its_leader_but_not_of_its_
 
     stores.remove(leader(&stores).await).shutdown().await;
     put(&stores[0], "color", "green").await;
-    let read = eventually_async("a read", async || stores[1].get("color").await).await;
+    let read = eventually_async("a read", async || client(&stores[1]).get("color").await).await;
     assert_eq!(read.unwrap().value, "green");
 
     stores.remove(0).shutdown().await;
-    assert_eq!(kind(stores[0].get("color").await), ErrorKind::Unavailable);
-    let write = kind(stores[0].put("color", "red").await);
-    assert!(matches!(
-        write,
-        ErrorKind::Unavailable | ErrorKind::UnknownOutcome
-    ));
-    assert_eq!(
-        stores[0].range("color").serializable().await.unwrap().kvs[0].value,
-        "green"
-    );
+    let last = client(&stores[0]);
+    let (read, write) = tokio::join!(last.get("color"), last.put("color", "red"));
+    assert!(read.unwrap_err().is_transient() && write.unwrap_err().is_transient());
+    let stale = last.list_with("color", ListOptions::new().serializable());
+    assert_eq!(stale.await.unwrap().kvs[0].value, "green");
 }
 
 /// Repeats `fail` on the leader until that stops. Checks that it is replaced while its `Store` still exists.
 async fn assert_failed_leader_is_replaced(reason: &str, fail: impl AsyncFn(&Store)) {
     let mut stores = start_three("http", |builder, _| builder).await;
     let failed = stores.remove(leader(&stores).await);
-    let url = handle_of(&failed).unwrap().own.peer_urls[0].clone();
+    let url = failed.config().listen_peer_urls[0].to_string();
     eventually_async("the failure", async || {
         fail(&failed).await;
-        failed.status().is_err()
+        failed.failure().is_some()
     })
     .await;
 
     let found = failed.stopped().await.to_string();
     assert!(found.contains(reason), "{found}");
     std::net::TcpStream::connect(url.trim_start_matches("http://")).unwrap_err();
-    assert_eq!(kind(failed.get("color").await), ErrorKind::Stopped);
+    assert_eq!(kind(client(&failed).get("color").await), ErrorKind::Stopped);
     put(&stores[0], "color", "green").await;
     failed.shutdown().await;
 }
@@ -115,10 +105,7 @@ fn panic_on_wake<F: Future>(thread: &'static str, request: F) -> impl Sized {
 #[tokio::test]
 async fn a_leader_is_replaced_after_an_error() {
     assert_failed_leader_is_replaced("injected", async |store| {
-        handle_of(store)
-            .unwrap()
-            .node
-            .stop_with_error("injected".to_owned());
+        store.stop_with_error("injected".to_owned());
     })
     .await;
 }
@@ -126,8 +113,9 @@ async fn a_leader_is_replaced_after_an_error() {
 #[tokio::test]
 async fn a_leader_is_replaced_after_a_panic_in_apply() {
     assert_failed_leader_is_replaced("the thread apply panicked", async |store| {
-        let _write = panic_on_wake("apply", store.put("a", "1").into_future());
-        let _ = store.put("b", "1").await;
+        let client = client(store);
+        let _write = panic_on_wake("apply", client.put("a", "1"));
+        let _ = client.put("b", "1").await;
     })
     .await;
 }
@@ -135,10 +123,14 @@ async fn a_leader_is_replaced_after_a_panic_in_apply() {
 #[tokio::test]
 async fn a_leader_is_replaced_after_a_panic_in_the_hub() {
     assert_failed_leader_is_replaced("the thread hub panicked", async |store| {
-        let (mut first, mut second) = (store.watch("a"), store.watch("a"));
-        let _event = panic_on_wake("hub", first.next());
-        if store.put("a", "1").await.is_ok() {
-            second.next().await;
+        let client = client(store);
+        let (Ok(mut first), Ok(mut second)) = (client.watch("a").await, client.watch("a").await)
+        else {
+            return;
+        };
+        let _event = panic_on_wake("hub", first.recv());
+        if client.put("a", "1").await.is_ok() {
+            let _ = second.recv().await;
         }
     })
     .await;
@@ -147,8 +139,9 @@ async fn a_leader_is_replaced_after_a_panic_in_the_hub() {
 #[tokio::test]
 async fn a_leader_is_replaced_after_a_panic_in_a_raft_task() {
     assert_failed_leader_is_replaced("a raft task panicked", async |store| {
-        let _read = panic_on_wake("raft", store.get("a"));
-        let _ = store.get("b").await;
+        let client = client(store);
+        let _read = panic_on_wake("raft", client.get("a"));
+        let _ = client.get("b").await;
     })
     .await;
 }
@@ -162,8 +155,10 @@ async fn leadership_is_transferred() {
     eventually_async("the transfer", async || {
         let from = leader(&stores).await;
         let to = &stores[(from + 1) % 3];
-        stores[from].transfer_leadership(to.status()?.id).await?;
-        assert_eq!(stores[from].status()?.leader, Some(to.status()?.id));
+        client(&stores[from])
+            .move_leader(MemberId::new(to.id()).unwrap())
+            .await?;
+        assert_eq!(stores[from].status().leader, to.id());
         Ok::<_, holdfast_store::Error>(())
     })
     .await;
@@ -178,22 +173,32 @@ async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
         .start()
         .await
         .unwrap();
-    first.put("color", "blue").await.unwrap();
+    client(&first).put("color", "blue").await.unwrap();
 
-    let id = first.add_learner(&members[1].1).await.unwrap();
+    let id = client(&first)
+        .member_add_learner([&members[1].1])
+        .await
+        .unwrap()
+        .id;
     let second = builder("n2").cluster(members).join().start().await.unwrap();
-    assert_eq!(second.status().unwrap().id, id);
-    eventually_async("the promotion", async || first.promote_member(id).await).await;
+    assert_eq!(second.id(), id.get());
+    eventually_async("the promotion", async || {
+        client(&first).member_promote(id).await
+    })
+    .await;
     assert_eq!(value(&second, "color").await.unwrap(), "blue");
-    let listed = second.members().await.unwrap();
+    let listed = client(&second).member_list().await.unwrap();
     assert_eq!(listed.iter().filter(|member| !member.is_learner).count(), 2);
 
-    let mut changes = second.watch("color");
-    eventually_async("the removal", async || first.remove_member(id).await).await;
+    let mut changes = client(&second).watch("color").await.unwrap();
+    eventually_async("the removal", async || {
+        client(&first).member_remove(id).await
+    })
+    .await;
     let reason = second.stopped().await;
     assert!(reason.to_string().contains("removed"), "{reason}");
-    assert_eq!(kind(second.get("color").await), ErrorKind::Stopped);
-    assert_eq!(kind(changes.next().await.unwrap()), ErrorKind::Stopped);
+    assert_eq!(kind(client(&second).get("color").await), ErrorKind::Stopped);
+    assert_eq!(kind(changes.recv().await), ErrorKind::Stopped);
     second.shutdown().await;
     put(&first, "color", "green").await;
 }
@@ -202,11 +207,11 @@ async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
 async fn a_member_without_a_peer_port_cannot_add_others() {
     let store = crate::in_memory().await;
     assert_eq!(
-        kind(store.add_member("http://127.0.0.1:1").await),
+        kind(client(&store).member_add(["http://127.0.0.1:1"]).await),
         ErrorKind::FailedPrecondition
     );
     assert_eq!(
-        kind(store.add_member("nonsense").await),
+        kind(client(&store).member_add(["nonsense"]).await),
         ErrorKind::InvalidArgument
     );
 }
@@ -217,22 +222,15 @@ async fn a_store_that_began_without_peers_can_grow() {
     let builder = Store::builder()
         .name("n1")
         .data_dir(directory.path().join("data"));
-    builder
-        .clone()
-        .start()
-        .await
-        .unwrap()
-        .put("color", "blue")
-        .await
-        .unwrap();
+    put(&builder.clone().start().await.unwrap(), "color", "blue").await;
 
     let members = [("n1", peer_url("http")), ("n2", peer_url("http"))];
     let first = builder.cluster([members[0].clone()]).start().await.unwrap();
-    assert_eq!(
-        first.members().await.unwrap()[0].peer_urls,
-        [members[0].1.clone()]
-    );
-    first.add_learner(&members[1].1).await.unwrap();
+    assert_eq!(first.members()[0].peer_urls, [members[0].1.clone()]);
+    client(&first)
+        .member_add_learner([&members[1].1])
+        .await
+        .unwrap();
     let second = Store::builder()
         .name("n2")
         .in_memory()

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use holdfast_store::{Keys, Revision, Store};
+use holdfast_client::{Keys, ListOptions, Revision};
+use holdfast_store::Store;
 use tempfile::TempDir;
 
 fn unpack() -> TempDir {
@@ -22,7 +23,8 @@ fn unpack() -> TempDir {
 }
 
 async fn assert_has_fixture_data(store: &Store) {
-    let page = store.range(Keys::all()).await.unwrap();
+    let client = crate::client(store);
+    let page = client.list(Keys::all()).await.unwrap();
     let kvs: Vec<_> = page
         .kvs
         .iter()
@@ -35,13 +37,12 @@ async fn assert_has_fixture_data(store: &Store) {
             (b"session", b"open", true)
         ]
     );
-    let old = store
-        .range("color")
-        .at(Revision::FIRST.next())
+    let old = client
+        .list_with("color", ListOptions::new().revision(Revision::FIRST.next()))
         .await
         .unwrap();
     assert_eq!(old.kvs[0].value, "red");
-    store.put("color", "blue").await.unwrap();
+    client.put("color", "blue").await.unwrap();
 }
 
 /// Returns the checksum of every file below a directory.

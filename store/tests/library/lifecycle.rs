@@ -3,11 +3,11 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
+use holdfast_client::ListOptions;
 use holdfast_store::{ErrorKind, Store};
 use holdfast_testkit::eventually_async;
 
-use crate::{in_memory, kind, peer_url, value};
+use crate::{client, in_memory, kind, peer_url, value};
 
 #[tokio::test]
 async fn invalid_configurations_are_rejected() {
@@ -41,7 +41,7 @@ async fn invalid_configurations_are_rejected() {
         ),
     ] {
         let error = builder.start().await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
+        assert_eq!(error.kind(), ErrorKind::Config, "{error}");
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
@@ -57,17 +57,20 @@ async fn dropping_the_store_releases_its_directory_and_its_port() {
     for round in 0..3 {
         let store = builder.clone().start().await.unwrap();
         // A watch that outlives the store must not keep the database open.
-        let mut changes = store.watch("round");
-        store.put("round", round.to_string()).await.unwrap();
-        changes.next().await.unwrap().unwrap();
+        let mut changes = client(&store).watch("round").await.unwrap();
+        client(&store)
+            .put("round", round.to_string())
+            .await
+            .unwrap();
+        changes.recv().await.unwrap();
         watches.push(changes);
         assert_eq!(
-            store.get("round").await.unwrap().unwrap().version,
+            client(&store).get("round").await.unwrap().unwrap().version,
             round + 1
         );
     }
     for mut changes in watches {
-        assert_eq!(kind(changes.next().await.unwrap()), ErrorKind::Stopped);
+        assert_eq!(kind(changes.recv().await), ErrorKind::Stopped);
     }
 }
 
@@ -77,14 +80,15 @@ async fn a_directory_in_use_is_rejected() {
     let builder = Store::builder().data_dir(directory.path().join("data"));
     let store = builder.clone().start().await.unwrap();
     assert_eq!(kind(builder.clone().start().await), ErrorKind::Io);
-    store.put("a", "1").await.unwrap();
+    client(&store).put("a", "1").await.unwrap();
 
-    // Shutdown releases the directory although the handle still exists.
+    // Shutdown releases the directory although a client still exists.
+    let (old, stopped) = (client(&store), store.stopped());
     store.shutdown().await;
     let restarted = builder.start().await.unwrap();
     assert_eq!(value(&restarted, "a").await.unwrap(), "1");
-    assert_eq!(kind(store.put("a", "2").await), ErrorKind::Stopped);
-    assert_eq!(store.stopped().await.kind(), ErrorKind::Stopped);
+    assert_eq!(kind(old.put("a", "2").await), ErrorKind::Stopped);
+    assert_eq!(stopped.await.kind(), ErrorKind::Stopped);
 }
 
 #[tokio::test]
@@ -128,9 +132,9 @@ async fn a_snapshot_restores_keys_and_history() {
     let directory = tempfile::tempdir().unwrap();
     let snapshot = directory.path().join("backup.snapshot");
     let store = in_memory().await;
-    let old = store.put("color", "red").await.unwrap();
-    let new = store.put("color", "blue").await.unwrap();
-    assert_eq!(store.save_snapshot(&snapshot).await.unwrap(), new);
+    let old = client(&store).put("color", "red").await.unwrap();
+    let new = client(&store).put("color", "blue").await.unwrap();
+    assert_eq!(store.save_snapshot(&snapshot).await.unwrap(), new.get());
 
     let builder = Store::builder().data_dir(directory.path().join("restored"));
     let restored = builder
@@ -143,7 +147,12 @@ async fn a_snapshot_restores_keys_and_history() {
         .unwrap();
     assert_eq!(value(&restored, "color").await.unwrap(), "blue");
     assert_eq!(
-        restored.range("color").at(old).await.unwrap().kvs[0].value,
+        client(&restored)
+            .list_with("color", ListOptions::new().revision(old))
+            .await
+            .unwrap()
+            .kvs[0]
+            .value,
         "red"
     );
     restored.shutdown().await;
@@ -161,5 +170,45 @@ async fn the_store_installs_no_global_logger() {
     assert_eq!(
         tracing::level_filters::STATIC_MAX_LEVEL,
         tracing::Level::TRACE
+    );
+}
+
+#[tokio::test]
+async fn shutdown_ends_a_waiting_watch() {
+    let store = in_memory().await;
+    let mut changes = client(&store).watch("a").await.unwrap();
+    client(&store).put("a", "1").await.unwrap();
+    changes.recv().await.unwrap();
+    let waiting = tokio::spawn(async move { changes.recv().await });
+    store.shutdown().await;
+    assert_eq!(kind(waiting.await.unwrap()), ErrorKind::Stopped);
+}
+
+#[tokio::test]
+async fn a_full_store_is_unhealthy_until_space_is_reclaimed() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Store::builder()
+        .data_dir(directory.path().join("data"))
+        .quota(8 << 20);
+    let store = builder.start().await.unwrap();
+    let (client, value) = (client(&store), holdfast_testkit::noise(1 << 20));
+    let error = loop {
+        if let Err(error) = client.put("large", value.clone()).await {
+            break error;
+        }
+    };
+    assert_eq!(error.kind(), ErrorKind::NoSpace);
+    assert_eq!(kind(store.check_health().await), ErrorKind::NoSpace);
+
+    let revision = client.delete("large").await.unwrap().revision;
+    client.compact(revision).await.unwrap();
+    store.reclaim_space().await.unwrap();
+    store.check_health().await.unwrap();
+    client.put("large", value).await.unwrap();
+    assert!(
+        store
+            .metrics()
+            .render()
+            .contains("etcd_server_has_leader 1")
     );
 }

@@ -22,11 +22,11 @@ use holdfast_state::engine::memory::MemoryEngine;
 use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, GarbageCollector, LogId, Options, Payload, StateMachine,
 };
-use holdfast_store::internal::auth::Caller;
-use holdfast_store::internal::metrics::Metrics;
-use holdfast_store::internal::runtime::{BackgroundWorker, Clock};
-use holdfast_store::internal::watch::Hub;
-use holdfast_store::internal::{validation, watch};
+use holdfast_store::auth::Caller;
+use holdfast_store::metrics::Metrics;
+use holdfast_store::simulation::{BackgroundWorker, Clock, validation};
+use holdfast_store::watch;
+use holdfast_store::watch::Hub;
 use http_body::{Body, Frame};
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor};
@@ -122,7 +122,7 @@ fn replicate(commands: impl Iterator<Item = Command>) {
     for batch in commands.chunks(1 + commands.len() % 3) {
         for command in batch {
             if let Some(Op::Txn(txn)) = &command.op
-                && validation::is_read_only(txn)
+                && holdfast_store::request::is_read_only(txn)
             {
                 let reader = steady.reader();
                 drop(reader.txn(&reader.view(), txn).unwrap());

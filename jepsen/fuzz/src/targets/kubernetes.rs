@@ -10,7 +10,7 @@ use holdfast_machinery::scheme::api_resource::{ApiResource, Scheme};
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use holdfast_state::Record;
-use holdfast_store::internal::raft::node::RequestContext;
+use holdfast_store::request::RequestContext;
 use holdfast_testkit::{TIMEOUT, eventually};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -134,7 +134,7 @@ impl Api {
     }
 
     fn revision(&self) -> i64 {
-        self.server.running().node().reader().view().revision
+        self.server.running().store().reader().view().revision
     }
 
     fn stored(&self) -> BTreeMap<Vec<u8>, Record> {
@@ -143,7 +143,7 @@ impl Api {
             range_end: "\0".into(),
             ..Default::default()
         };
-        let reader = self.server.running().node().reader();
+        let reader = self.server.running().store().reader();
         let records = reader.range(&reader.view(), &all).unwrap().unwrap().records;
         records
             .into_iter()
@@ -265,7 +265,7 @@ impl Api {
     /// Restores the bootstrap objects directly in the store, where no finalizer or policy can interfere.
     fn reset(&self) {
         let propose = |op| {
-            let node = self.server.running().node();
+            let node = self.server.running().store();
             RUNTIME
                 .block_on(node.propose(&RequestContext::new(TIMEOUT), op))
                 .unwrap();

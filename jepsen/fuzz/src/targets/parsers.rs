@@ -7,7 +7,7 @@ use holdfast_machinery::json::json;
 use holdfast_machinery::selector::Selector;
 use holdfast_net::jwt::{PublicKey, Token};
 use holdfast_server::Config;
-use holdfast_store::internal::storage::data_dir::{DataDir, DataDirError, Identity};
+use holdfast_store::data_dir::{DataDir, DataDirError, Identity};
 
 use super::{Harness, kubernetes};
 use crate::seeds::{from_directory, input, parse, resource_of};

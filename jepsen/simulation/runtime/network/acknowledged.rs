@@ -13,7 +13,7 @@ use holdfast_proto::peer::{
     ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response,
 };
-use holdfast_store::internal::transport::{Peer, PeerError, RequestStream, ResponseStream};
+use holdfast_store::simulation::{Peer, PeerError, RequestStream, ResponseStream};
 use parking_lot::Mutex;
 
 /// What a member has acknowledged, and must therefore have persisted.

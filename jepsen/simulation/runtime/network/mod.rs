@@ -30,9 +30,8 @@ use holdfast_proto::peer::{
     ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use holdfast_store::internal::transport::handshake::Handshaker;
-use holdfast_store::internal::transport::{
-    Inbound, Peer, PeerError, RequestStream, ResponseStream, Transport,
+use holdfast_store::simulation::{
+    Handshaker, Inbound, Peer, PeerError, RequestStream, ResponseStream, Transport,
 };
 use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
 use parking_lot::Mutex;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_net::jwt;
 use holdfast_net::jwt::{JwtAlgorithm, PrivateKey, PublicKey, Token};
-use holdfast_store::internal::auth::Claims;
+use holdfast_store::auth::Claims;
 use ring::hmac;
 use serde_json::{Value, json};
 

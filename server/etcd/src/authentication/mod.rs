@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use holdfast_net::listener::Peer;
 use holdfast_net::tls::CertificateSubject;
-use holdfast_store::internal::auth::{Caller, Session};
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
+use holdfast_store::auth::{Caller, Session};
 use http::HeaderValue;
 use jwt::Signer;
 use parking_lot::Mutex;
@@ -80,7 +80,7 @@ impl Authenticator {
     /// this member does not know, although another member may already have applied it.
     pub(crate) fn caller(
         &self,
-        node: &Node,
+        store: &Store,
         peer: &Peer,
         token: Option<&HeaderValue>,
     ) -> Option<Caller> {
@@ -95,11 +95,11 @@ impl Authenticator {
         let bytes = bytes.strip_prefix(b"Bearer ").unwrap_or(bytes);
         let session = match &self.token_provider {
             TokenProvider::Disabled => None,
-            TokenProvider::Simple => Some(node.sessions().find(bytes)?),
+            TokenProvider::Simple => Some(store.sessions().find(bytes)?),
             TokenProvider::Jwt(signer) => {
                 let token = std::str::from_utf8(bytes).ok();
-                let claims = token.and_then(|token| signer.verify(token, unix_time(node)));
-                claims.map(|claims| Arc::new(Session::signed(claims, node.now())))
+                let claims = token.and_then(|token| signer.verify(token, unix_time(store)));
+                claims.map(|claims| Arc::new(Session::signed(claims, store.now())))
             }
         };
         let Some(session) = session else {
@@ -113,8 +113,8 @@ impl Authenticator {
 }
 
 /// Returns the time since the Unix epoch.
-pub(crate) fn unix_time(node: &Node) -> Duration {
-    Duration::from_millis(node.wall_ms())
+pub(crate) fn unix_time(store: &Store) -> Duration {
+    Duration::from_millis(store.wall_ms())
 }
 
 /// The most recent token of a connection, cached to avoid a lookup or a signature check on every request.

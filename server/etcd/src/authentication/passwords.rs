@@ -11,7 +11,7 @@ use std::{io, thread};
 
 use bcrypt::{BcryptError, Version};
 use holdfast_net::panics;
-use holdfast_store::internal::types::NodeError;
+use holdfast_store::request::NodeError;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 

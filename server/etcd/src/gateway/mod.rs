@@ -123,7 +123,7 @@ impl Route {
         let metadata = metadata(request.headers())?;
         let deadline = deadline(&metadata);
         let limit =
-            JSON_SIZE_FACTOR * (service.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES);
+            JSON_SIZE_FACTOR * (service.store.config().max_request_bytes + GRPC_OVERHEAD_BYTES);
         let request_error = ErrorSlot::default();
         let started = if self.is_client_streaming {
             let requests = RequestFrames::new(
@@ -135,7 +135,7 @@ impl Route {
             let call = dispatch(service, peer, self.grpc_request(metadata, requests));
             Box::pin(with_deadline(deadline, await_start(call, &request_error))).await
         } else {
-            let timeout = service.member.config.request_timeout;
+            let timeout = service.store.config().request_timeout;
             let json = lazy_timeout(read_all(request.into_body(), limit), timeout).await??;
             let frame = encode_request(&self.request, &json)?;
             let call = dispatch(service, peer, self.grpc_request(metadata, Full::new(frame)));

@@ -446,7 +446,7 @@ mod tests {
     use futures_util::stream;
     use holdfast_proto::etcd::etcdserverpb::{RangeResponse, RangeStreamResponse};
     use holdfast_state::types::record::Fields;
-    use holdfast_store::internal::metrics::Metrics;
+    use holdfast_store::metrics::Metrics;
     use http_body::Body as _;
     use tonic::Code;
 

@@ -4,8 +4,8 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use holdfast_store::internal::metrics::Registrar;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
+use holdfast_store::metrics::Registrar;
 use prometheus::{Histogram, IntCounter};
 use tonic::Code;
 
@@ -174,19 +174,19 @@ pub fn methods(registrar: &Registrar<'_>, has_extensive_metrics: bool) -> Vec<Me
 }
 
 /// Updates the range total on every scrape. It counts `Range` calls and the ranges in transactions.
-pub(crate) fn export_range_total(node: &Node, methods: &[MethodMetrics]) {
+pub(crate) fn export_range_total(store: &Store, methods: &[MethodMetrics]) {
     let calls = [Rpc::Range, Rpc::RangeStream].map(|rpc| methods[rpc as usize].clone());
-    let reader = node.reader().clone();
-    node.metrics().refresh_with(move |metrics| {
+    let reader = store.reader().clone();
+    store.metrics().refresh_with(move |metrics| {
         let calls: u64 = calls.iter().map(MethodMetrics::succeeded).sum();
         let in_txns = reader.view().operations.ranges + metrics.reads.lock().ranges;
-        holdfast_store::internal::metrics::advance(&metrics.ranges, calls + in_txns);
+        holdfast_store::metrics::advance(&metrics.ranges, calls + in_txns);
     });
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_store::internal::metrics::Metrics;
+    use holdfast_store::metrics::Metrics;
 
     use super::*;
 

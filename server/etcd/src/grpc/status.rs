@@ -11,10 +11,8 @@ use holdfast_net::listener::RequestBodyError;
 use holdfast_net::offload::OffloadError;
 use holdfast_state::types::auth_error::AuthError;
 use holdfast_state::types::response::RequestError;
-use holdfast_store::internal::membership::MembershipError;
-use holdfast_store::internal::types::NodeError;
-use holdfast_store::internal::validation::InvalidRequest;
-use holdfast_store::internal::watch::WatchRejection;
+use holdfast_store::request::{InvalidRequest, MAX_TXN_KEYS, MembershipError, NodeError};
+use holdfast_store::watch::WatchRejection;
 use http::HeaderValue;
 use tonic::Code;
 
@@ -318,7 +316,7 @@ pub(crate) const RESPONSE_TOO_LARGE: Status = Status::from_static(
     "holdfast: the response would exceed 256 MiB of keys and values; request less data at a time",
 );
 /// The transaction would keep every member busy for too long.
-pub(crate) fn txn_reads_too_many_keys(keys: u64, limit: u64) -> Status {
+fn txn_reads_too_many_keys(keys: u64, limit: u64) -> Status {
     Status::new(
         Code::InvalidArgument,
         format!(
@@ -569,6 +567,7 @@ impl From<Infallible> for Status {
 impl From<NodeError> for Status {
     fn from(error: NodeError) -> Self {
         match error {
+            NodeError::Invalid(invalid) => invalid.into(),
             NodeError::Rejected(rejection) => Self::from(&rejection),
             NodeError::TooManyRequests => TOO_MANY_REQUESTS,
             NodeError::UnsupportedByCluster => NOT_CAPABLE,
@@ -596,6 +595,8 @@ impl From<InvalidRequest> for Status {
             InvalidRequest::TooManyOps => TOO_MANY_OPS,
             InvalidRequest::EmptyOp => KEY_NOT_FOUND,
             InvalidRequest::DuplicateKey => DUPLICATE_KEY,
+            InvalidRequest::TooManyKeys(keys) => txn_reads_too_many_keys(keys, MAX_TXN_KEYS),
+            InvalidRequest::TtlTooLarge => LEASE_TTL_TOO_LARGE,
         }
     }
 }

@@ -12,11 +12,10 @@ use health::{Check, HealthState};
 use holdfast_net::body::Body;
 use holdfast_net::listener::{Peer, RequestBody, Serve};
 use holdfast_proto::etcd::etcdserverpb::{AlarmType, RangeRequest};
-use holdfast_store::internal::metrics;
-use holdfast_store::internal::metrics::Metrics;
-use holdfast_store::internal::raft::node::{Node, RequestContext};
-use holdfast_store::internal::types::NodeError;
-use holdfast_store::internal::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::metrics::Metrics;
+use holdfast_store::request::{NodeError, RequestContext};
+use holdfast_store::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::{Store, metrics};
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -30,7 +29,7 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Serves `/health`, `/livez`, `/readyz`, `/version`, `/metrics` and `/debug/vars`.
 pub struct Endpoints {
-    node: Node,
+    store: Store,
     metrics: Arc<Metrics>,
     request_timeout: Duration,
 }
@@ -134,10 +133,10 @@ impl Probe {
 
 impl Endpoints {
     /// Creates the endpoints of a node. Health checks time out after `request_timeout`.
-    pub fn new(node: Node, request_timeout: Duration) -> Self {
-        let metrics = node.metrics().clone();
+    pub fn new(store: Store, request_timeout: Duration) -> Self {
+        let metrics = store.metrics().clone();
         Self {
-            node,
+            store,
             metrics,
             request_timeout,
         }
@@ -262,9 +261,9 @@ impl Endpoints {
 
     /// Collects the node's health state, performing only the requested reads.
     async fn probe(&self, linearizable: bool, serializable: bool) -> HealthState {
-        let status = self.node.status();
+        let status = self.store.status();
         let alarms = self
-            .node
+            .store
             .reader()
             .view()
             .alarms
@@ -282,7 +281,7 @@ impl Endpoints {
         };
         if linearizable {
             let confirmed = self
-                .node
+                .store
                 .read_barrier(&RequestContext::new(self.request_timeout))
                 .await;
             state.linearizable_read = confirmed.and_then(|()| self.read()).map_err(message);
@@ -295,7 +294,7 @@ impl Endpoints {
 
     /// Reads at most one key, as a client would.
     fn read(&self) -> Result<(), NodeError> {
-        let reader = self.node.reader();
+        let reader = self.store.reader();
         let request = RangeRequest {
             key: Bytes::from_static(b"\0"),
             limit: 1,
@@ -310,12 +309,12 @@ impl Endpoints {
 
     /// Returns the equivalent of Go's `expvar` output.
     fn debug_vars(&self) -> String {
-        let status = self.node.status();
+        let status = self.store.status();
         let debug_vars = serde_json::json!({
             "cmdline": std::env::args().collect::<Vec<_>>(),
             "holdfast": {
                 "version": HOLDFAST_VERSION,
-                "level": self.node.reader().view().feature_level,
+                "level": self.store.reader().view().feature_level,
                 "cluster_id": format!("{:x}", status.cluster_id),
                 "member_id": format!("{:x}", status.member_id),
                 "leader": format!("{:x}", status.leader),

@@ -10,7 +10,7 @@ use futures_util::stream;
 use holdfast_net::body::Chunks;
 use holdfast_net::offload::Offload;
 use holdfast_state::SelectedKeys;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::grpc::Status;
@@ -19,7 +19,7 @@ use crate::service::store_failure;
 
 /// The unsent part of a response.
 pub(super) struct LargeRange {
-    node: Node,
+    store: Store,
     offload: Arc<Offload>,
     selected: Arc<SelectedKeys>,
     /// The index of the first key of the next page.
@@ -33,7 +33,7 @@ impl LargeRange {
     /// Prepares the response. `summary` and `is_range_stream` are as in [`RangeEncoder::new`]. Fails if it exceeds
     /// the maximum message size.
     pub(super) fn new(
-        node: Node,
+        store: Store,
         offload: Arc<Offload>,
         selected: SelectedKeys,
         (summary, is_range_stream): (&RangeSummary, bool),
@@ -42,7 +42,7 @@ impl LargeRange {
         let encoder =
             RangeEncoder::with_lengths(summary, selected.encoded_lens(), is_range_stream)?;
         Ok(Self {
-            node,
+            store,
             offload,
             selected: Arc::new(selected),
             next: 0,
@@ -66,7 +66,7 @@ impl LargeRange {
         while self.encoder.needs_records() {
             let (page, is_in_memory) = self.selected.page(self.next);
             self.next = page.end;
-            let (reader, selected) = (self.node.reader().clone(), self.selected.clone());
+            let (reader, selected) = (self.store.reader().clone(), self.selected.clone());
             let read = move || reader.read_page(&selected, page);
             let records = if is_in_memory {
                 // Cloning a page of in-memory records is cheap, but this thread has other connections to serve.
@@ -75,7 +75,7 @@ impl LargeRange {
             } else {
                 self.offload.run(None, move |_| read()).await?
             };
-            let records = records.map_err(|error| store_failure(&self.node, &error))?;
+            let records = records.map_err(|error| store_failure(&self.store, &error))?;
             self.encoder.feed(records);
         }
         Ok(self.encoder.next_chunk().map(|chunk| (chunk, self)))

@@ -1,4 +1,4 @@
-//! The KV service: validates requests, executes them on the node, and encodes the responses.
+//! The KV service: executes requests on the store, and encodes the responses.
 
 mod large_range;
 mod range_stream;
@@ -13,11 +13,9 @@ use holdfast_proto::etcd::etcdserverpb::range_request::SortTarget;
 use holdfast_proto::etcd::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest, TxnResponse,
 };
-use holdfast_state::auth::Access;
 use holdfast_state::mvcc::range::Selection;
 use holdfast_state::{CommandResponse, SelectedKeys, View};
-use holdfast_store::internal::types::NodeError;
-use holdfast_store::internal::validation;
+use holdfast_store::request::{NodeError, Read, is_read_only};
 use large_range::LargeRange;
 use prost::Message;
 use range_stream::RangeStream;
@@ -37,7 +35,6 @@ pub(crate) async fn range(
     context: &Context,
     request: RangeRequest,
 ) -> Result<Reply, Status> {
-    validation::range(&request)?;
     range_as_one_message(service, context, request, false).await
 }
 
@@ -48,23 +45,27 @@ async fn range_as_one_message(
     request: RangeRequest,
     is_stream: bool,
 ) -> Result<Reply, Status> {
-    let access = Access::Read(&request.key, &request.range_end);
-    let view = read_view(service, context, access, request.serializable).await?;
+    let read = if is_stream {
+        Read::RangeStream
+    } else {
+        Read::Range
+    };
+    let view = read_view(service, context, read(&request)).await?;
     let read_start = context.elapsed();
-    let reader = service.node.reader();
+    let reader = service.store.reader();
     let response = reader
         .range_with_budget(&view, &request, MAX_INLINE_READ_COST, &|| true)
-        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|error| store_failure(&service.store, &error))?
         .map_err(|rejection| Status::from(&rejection))?;
     let Some(response) = response else {
         let large = large_range(service, context, view, request, read_start, is_stream);
         return Box::pin(large).await;
     };
     if response.more || request.revision > 0 {
-        service.node.record_page(&view, &request, response.more);
+        service.store.record_page(&view, &request, response.more);
     }
     let summary = RangeSummary {
-        header: Some(service.node.header(view.revision)),
+        header: Some(service.store.header(view.revision)),
         more: response.more,
         count: response.count,
     };
@@ -99,15 +100,15 @@ async fn large_range(
     let (selected, memory) = select_keys(service, context, &view, &request).await?;
     let totals = selected.totals;
     if totals.more || request.revision > 0 {
-        service.node.record_page(&view, &request, totals.more);
+        service.store.record_page(&view, &request, totals.more);
     }
     let summary = RangeSummary {
-        header: Some(service.node.header(view.revision)),
+        header: Some(service.store.header(view.revision)),
         more: totals.more,
         count: totals.count,
     };
-    let (node, offload) = (service.node.clone(), service.large_reads.clone());
-    let range = LargeRange::new(node, offload, selected, (&summary, is_stream), memory)?;
+    let (store, offload) = (service.store.clone(), service.large_reads.clone());
+    let range = LargeRange::new(store, offload, selected, (&summary, is_stream), memory)?;
     let sent = range.remaining();
     let rpc = if is_stream {
         Rpc::RangeStream
@@ -135,16 +136,13 @@ fn history_reclaimed(
     view: &View,
     request: &RangeRequest,
 ) -> impl Future<Output = Status> + use<> {
-    let node = service.node.clone();
+    let store = service.store.clone();
     let revision = match request.revision {
         ..=0 => view.revision,
         revision => revision,
     };
     async move {
-        match &node.write_gate().reclaim {
-            Some(reclaim) => reclaim.read_aborted(revision).await,
-            None => std::future::pending().await,
-        }
+        store.history_reclaimed(revision).await;
         status::COMPACTED
     }
 }
@@ -157,7 +155,7 @@ async fn select_keys(
     view: &Arc<View>,
     request: &RangeRequest,
 ) -> Result<(SelectedKeys, OwnedSemaphorePermit), Status> {
-    let reader = service.node.reader();
+    let reader = service.store.reader();
     let live = match Selection::new(&request.key, &request.range_end) {
         Selection::Key(_) => 1,
         Selection::Interval(interval) => view.index.count(&interval),
@@ -179,7 +177,7 @@ async fn select_keys(
                 reader.select_keys(&from, &owned_request, &|| !caller.is_cancelled())
             })
             .await?
-            .map_err(|error| store_failure(&service.node, &error))?
+            .map_err(|error| store_failure(&service.store, &error))?
             .map_err(|rejection| Status::from(&rejection))?
             .ok_or(status::CANCELED)?;
         let needed = memory_kib(selected.memory_bytes);
@@ -210,13 +208,11 @@ pub(crate) async fn range_stream(
     context: &Context,
     request: RangeRequest,
 ) -> Result<Reply, Status> {
-    validation::range_stream(&request)?;
     if request.sort_target() != SortTarget::Key {
         // As in `Range`, this target sorts the result even without a sort order, so it cannot be read page by page.
         return range_as_one_message(service, context, request, true).await;
     }
-    let access = Access::Read(&request.key, &request.range_end);
-    let view = read_view(service, context, access, request.serializable).await?;
+    let view = read_view(service, context, Read::RangeStream(&request)).await?;
     let aborted = history_reclaimed(service, &view, &request);
     let stream = RangeStream::start(service, context, view, request).await?;
     // A fully read stream holds no shared resources, so it needs no idle timeout.
@@ -234,12 +230,12 @@ pub(crate) async fn put(
     context: &Context,
     request: PutRequest,
 ) -> Result<Reply, Status> {
-    validation::put(&request)?;
     context.guard.check_put(&request.key)?;
-    check_size(service, context)?;
     let key = request.key.clone();
-    let CommandResponse::Put(mut response) =
-        service.node.propose(&context.ctx, Op::Put(request)).await?
+    let CommandResponse::Put(mut response) = service
+        .store
+        .propose(&context.ctx, Op::Put(request))
+        .await?
     else {
         return Err(unexpected_response());
     };
@@ -261,12 +257,10 @@ pub(crate) async fn delete_range(
     context: &Context,
     request: DeleteRangeRequest,
 ) -> Result<Reply, Status> {
-    validation::delete_range(&request)?;
     context.guard.check_delete(&request)?;
-    check_size(service, context)?;
     let (key, range_end) = (request.key.clone(), request.range_end.clone());
     let CommandResponse::DeleteRange(mut response) = service
-        .node
+        .store
         .propose(&context.ctx, Op::DeleteRange(request))
         .await?
     else {
@@ -290,40 +284,30 @@ pub(crate) async fn txn(
     context: &Context,
     request: TxnRequest,
 ) -> Result<Reply, Status> {
-    validation::txn(&request, service.member.config.max_txn_ops)?;
     context.guard.check_txn(&request)?;
-    let scanned_keys = service.node.reader().estimate_scanned_keys(&request);
-    if scanned_keys > validation::MAX_TXN_KEYS {
-        // The error reveals the number of keys, so authorize first.
-        let access = Access::Txn(&request);
-        service.node.authorize(&context.ctx, access).await?;
-        return Err(status::txn_reads_too_many_keys(
-            scanned_keys,
-            validation::MAX_TXN_KEYS,
-        ));
-    }
     let key = first_key(&request);
     let operations = request.success.len().max(request.failure.len());
     let mut read_start = None;
-    let mut response = if validation::is_read_only(&request) {
-        let (access, is_serializable) =
-            (Access::Txn(&request), validation::is_serializable(&request));
-        let view = read_view(service, context, access, is_serializable).await?;
+    let mut response = if is_read_only(&request) {
+        let view = read_view(service, context, Read::Txn(&request)).await?;
         read_start = Some(context.elapsed());
-        let reader = service.node.reader();
+        let reader = service.store.reader();
         let inline = reader
             .txn_with_budget(&view, &request, MAX_INLINE_READ_COST, &|| true)
-            .map_err(|error| store_failure(&service.node, &error))?
+            .map_err(|error| store_failure(&service.store, &error))?
             .map_err(|rejection| Status::from(&rejection))?;
         let response = match inline {
             Some(response) => response,
             None => Box::pin(large_txn(service, context, view, request)).await?,
         };
-        service.node.metrics().reads.lock().add_txn(&response);
+        service.store.metrics().reads.lock().add_txn(&response);
         response
     } else {
-        check_size(service, context)?;
-        match service.node.propose(&context.ctx, Op::Txn(request)).await? {
+        match service
+            .store
+            .propose(&context.ctx, Op::Txn(request))
+            .await?
+        {
             CommandResponse::Txn(response) => response,
             _ => return Err(unexpected_response()),
         }
@@ -347,14 +331,14 @@ async fn large_txn(
     view: Arc<View>,
     request: TxnRequest,
 ) -> Result<TxnResponse, Status> {
-    let reader = service.node.reader().clone();
+    let reader = service.store.reader().clone();
     service
         .large_reads
         .run(Some(context.remaining()), move |caller| {
             reader.txn_with_budget(&view, &request, u64::MAX, &|| !caller.is_cancelled())
         })
         .await?
-        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|error| store_failure(&service.store, &error))?
         .map_err(|rejection| Status::from(&rejection))?
         .ok_or(status::CANCELED)
 }
@@ -368,7 +352,7 @@ pub(crate) async fn compact(
 ) -> Result<Reply, Status> {
     let CompactionRequest { revision, physical } = request;
     let CommandResponse::Compact(mut response) = service
-        .node
+        .store
         .propose(&context.ctx, Op::Compact(request))
         .await?
     else {
@@ -377,7 +361,7 @@ pub(crate) async fn compact(
     fill_header(service, &mut response.header);
     if physical {
         let collected = service
-            .node
+            .store
             .wait_for_gc(revision, context.client_remaining());
         collected.await.map_err(|error| match error {
             NodeError::Timeout => status::DEADLINE_EXCEEDED,
@@ -399,20 +383,17 @@ pub(crate) async fn compact(
 async fn read_view(
     service: &Service,
     context: &Context,
-    access: Access<'_>,
-    is_serializable: bool,
+    read: Read<'_>,
 ) -> Result<Arc<View>, Status> {
-    if !is_serializable && service.node.is_learner() {
+    if !read.is_serializable() && service.store.is_learner() {
         return Err(status::NOT_SUPPORTED_FOR_LEARNER);
     }
-    let view = service
-        .node
-        .read(&context.ctx, access, is_serializable)
-        .await?;
-    match access {
-        Access::Read(key, range_end) => context.guard.check_read(key, range_end)?,
-        Access::Txn(request) => context.guard.check_txn(request)?,
-        _ => {}
+    let view = service.store.read_keys(&context.ctx, read).await?;
+    match read {
+        Read::Range(range) | Read::RangeStream(range) => {
+            context.guard.check_read(&range.key, &range.range_end)?
+        }
+        Read::Txn(txn) => context.guard.check_txn(txn)?,
     }
     Ok(view)
 }
@@ -421,16 +402,6 @@ async fn read_view(
 fn checked_reply(response: &impl Message) -> Result<Reply, Status> {
     let message = codec::try_frame(response)?;
     Ok(Reply::Message(Body::Message(message)))
-}
-
-fn check_size(service: &Service, context: &Context) -> Result<(), Status> {
-    let member = &service.member;
-    validation::size(
-        context.received,
-        member.own.id,
-        member.config.max_request_bytes,
-    )
-    .map_err(Status::from)
 }
 
 /// Returns the key that identifies a transaction in the slow request log.

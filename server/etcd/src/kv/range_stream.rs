@@ -11,7 +11,7 @@ use holdfast_net::body::Chunks;
 use holdfast_net::offload::{CancellationFlag, Offload};
 use holdfast_proto::etcd::etcdserverpb::RangeRequest;
 use holdfast_state::{Reader, Record, RequestError, StoreError, View};
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
 
 use crate::grpc::codec::{RangeEncoder, RangeSummary, ResponseStream};
 use crate::grpc::metrics::MethodMetrics;
@@ -26,7 +26,7 @@ const PAGE_BYTES: u64 = 1536 * 1024;
 
 /// The unsent part of a response.
 pub(super) struct RangeStream {
-    node: Node,
+    store: Store,
     method: MethodMetrics,
     offload: Arc<Offload>,
     summary: RangeSummary,
@@ -45,9 +45,9 @@ impl RangeStream {
         view: Arc<View>,
         request: RangeRequest,
     ) -> Result<Self, Status> {
-        let (node, offload) = (service.node.clone(), service.large_reads.clone());
-        let header = Some(node.header(view.revision));
-        let reader = node.reader().clone();
+        let (store, offload) = (service.store.clone(), service.large_reads.clone());
+        let header = Some(store.header(view.revision));
+        let reader = store.reader().clone();
         // A view retained for a paginated list is read like the latest one.
         let view = reader
             .retained_view(&view, request.revision)
@@ -59,14 +59,14 @@ impl RangeStream {
             MAX_INLINE_READ_COST,
             &|| true,
         );
-        let mut pages = match into_status(&node, inline)? {
+        let mut pages = match into_status(&store, inline)? {
             Some(pages) => pages,
             None => {
                 let count = move |caller: &CancellationFlag| {
                     Pages::new(&reader, view, request, u64::MAX, &|| !caller.is_cancelled())
                 };
                 let counted = offload.run(Some(context.remaining()), count).await?;
-                into_status(&node, counted)?.ok_or(status::CANCELED)?
+                into_status(&store, counted)?.ok_or(status::CANCELED)?
             }
         };
         let summary = RangeSummary {
@@ -77,11 +77,11 @@ impl RangeStream {
         // Many ranges fit in one page, so try to read it inline. If that is too expensive, it is offloaded like the
         // rest.
         let first = into_status(
-            &node,
-            pages.read(node.reader(), MAX_INLINE_READ_COST, &|| true),
+            &store,
+            pages.read(store.reader(), MAX_INLINE_READ_COST, &|| true),
         )?;
         let mut stream = Self {
-            node,
+            store,
             method: service.method_metrics(Rpc::RangeStream).clone(),
             offload,
             summary,
@@ -114,13 +114,13 @@ impl RangeStream {
             let Some(mut pages) = self.pages.take() else {
                 return Ok(None);
             };
-            let reader = self.node.reader().clone();
+            let reader = self.store.reader().clone();
             let read = self.offload.run(None, move |caller| {
                 let records = pages.read(&reader, u64::MAX, &|| !caller.is_cancelled());
                 (pages, records)
             });
             let (pages, records) = read.await?;
-            let records = into_status(&self.node, records)?.ok_or(status::CANCELED)?;
+            let records = into_status(&self.store, records)?.ok_or(status::CANCELED)?;
             self.send(pages, records)?;
         }
     }
@@ -140,8 +140,8 @@ impl RangeStream {
 }
 
 /// Converts the errors of a read to a status.
-fn into_status<T>(node: &Node, read: ReadResult<T>) -> Result<Option<T>, Status> {
-    read.map_err(|error| store_failure(node, &error))?
+fn into_status<T>(store: &Store, read: ReadResult<T>) -> Result<Option<T>, Status> {
+    read.map_err(|error| store_failure(store, &error))?
         .map_err(|rejection| Status::from(&rejection))
 }
 

@@ -13,7 +13,7 @@ pub(crate) async fn hash_kv(
     context: &Context,
     request: HashKvRequest,
 ) -> Result<Reply, Status> {
-    let reader = service.node.reader().clone();
+    let reader = service.store.reader().clone();
     let view = reader.view();
     let revision = view.revision;
     let hashed = service
@@ -23,11 +23,11 @@ pub(crate) async fn hash_kv(
         })
         .await?;
     let hash = hashed
-        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|error| store_failure(&service.store, &error))?
         .map_err(|rejection| Status::from(&rejection))?
         .ok_or(status::CANCELED)?;
     let response = HashKvResponse {
-        header: Some(service.node.header(revision.max(hash.revision))),
+        header: Some(service.store.header(revision.max(hash.revision))),
         hash: hash.hash,
         compact_revision: hash.compact_revision,
         hash_revision: hash.revision,
@@ -43,7 +43,7 @@ pub(crate) async fn hash(
     context: &Context,
     _request: HashRequest,
 ) -> Result<Reply, Status> {
-    let reader = service.node.reader().clone();
+    let reader = service.store.reader().clone();
     let view = reader.view();
     let revision = view.revision;
     let hashed = service
@@ -53,10 +53,10 @@ pub(crate) async fn hash(
         })
         .await?;
     let hash = hashed
-        .map_err(|error| store_failure(&service.node, &error))?
+        .map_err(|error| store_failure(&service.store, &error))?
         .ok_or(status::CANCELED)?;
     let response = HashResponse {
-        header: Some(service.node.header(revision)),
+        header: Some(service.store.header(revision)),
         hash,
     };
     let reply = Reply::unary(&response);

@@ -4,22 +4,20 @@ mod hash;
 mod snapshot;
 
 pub(crate) use hash::{hash, hash_kv};
-use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb::alarm_request::AlarmAction;
 use holdfast_proto::etcd::etcdserverpb::downgrade_request::DowngradeAction;
 use holdfast_proto::etcd::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentRequest, DefragmentResponse,
-    DowngradeInfo, DowngradeRequest, DowngradeResponse, MoveLeaderRequest, MoveLeaderResponse,
-    StatusRequest, StatusResponse,
+    DowngradeRequest, DowngradeResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
+    StatusResponse,
 };
-use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
-use holdfast_store::internal::types::TransferLeaderError;
-use holdfast_store::internal::version::{ETCD_CLUSTER_VERSION, ETCD_VERSION, HOLDFAST_VERSION};
+use holdfast_store::request::TransferLeaderError;
+use holdfast_store::version::{ETCD_CLUSTER_VERSION, HOLDFAST_VERSION};
 pub(crate) use snapshot::snapshot;
 
 use crate::grpc::{Status, status};
-use crate::service::{Context, Reply, Service, fill_header, unexpected_response};
+use crate::service::{Context, Reply, Service, fill_header};
 
 /// Handles `Status`, using only local state.
 pub(crate) async fn status(
@@ -27,32 +25,19 @@ pub(crate) async fn status(
     _context: &Context,
     _request: StatusRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
-    let status = node.status();
-    let (quota, space) = (&node.write_gate().quota, &node.write_gate().space);
-    let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let view = node.reader().view();
-    let no_leader = (!status.has_leader).then(|| status::NO_LEADER.message().to_owned());
+    let store = &service.store;
+    let (local, view) = (store.status_message(), store.reader().view());
+    let no_leader = (local.leader == 0).then(|| status::NO_LEADER.message().to_owned());
     let alarms = view.alarms.list(AlarmType::None as i32);
     let errors = no_leader
         .into_iter()
         .chain(alarms.iter().map(format_alarm))
-        .chain(space.warning())
+        .chain(local.errors)
         .chain(service.options.warning.borrow().map(str::to_owned));
     let response = StatusResponse {
-        header: Some(node.header(view.revision)),
-        version: ETCD_VERSION.to_owned(),
-        db_size: bytes(quota.size()),
-        leader: status.leader,
-        raft_index: status.committed_index,
-        raft_term: status.term,
-        raft_applied_index: status.applied_index,
         errors: errors.collect(),
-        db_size_in_use: bytes(quota.size_in_use()),
-        is_learner: status.is_learner,
         storage_version: storage_version(view.feature_level),
-        db_size_quota: service.member.config.quota_backend_bytes,
-        downgrade_info: Some(DowngradeInfo::default()),
+        ..local
     };
     Ok(Reply::unary(&response))
 }
@@ -63,32 +48,19 @@ pub(crate) async fn alarm(
     context: &Context,
     request: AlarmRequest,
 ) -> Result<Reply, Status> {
-    let node = &service.node;
+    let store = &service.store;
     let mut response = match AlarmAction::try_from(request.action) {
         Ok(AlarmAction::Get) => {
-            let view = node
-                .read(&context.ctx, Access::Authenticated, false)
-                .await?;
+            let view = store.read(&context.ctx, Access::Authenticated).await?;
             AlarmResponse {
-                header: Some(node.header(view.revision)),
+                header: Some(store.header(view.revision)),
                 alarms: view.alarms.list(request.alarm),
             }
         }
         Ok(AlarmAction::Activate | AlarmAction::Deactivate) => {
-            node.authorize(&context.ctx, Access::Root).await?;
+            store.authorize(&context.ctx, Access::Root).await?;
             context.guard.check_maintenance()?;
-            // A client that clears the alarm has just freed space and will write immediately, so refresh the size now.
-            node.write_gate().quota.refresh(&**node.engine());
-            let is_corrupt = request.alarm() == AlarmType::Corrupt;
-            let response = node.propose(&context.ctx, Op::Alarm(request)).await?;
-            // If the members still diverge, the alarm must be raised again.
-            if is_corrupt {
-                node.request_corruption_check();
-            }
-            match response {
-                CommandResponse::Alarm(response) => response,
-                _ => return Err(unexpected_response()),
-            }
+            store.change_alarm(&context.ctx, request).await?
         }
         // Such a request crashes etcd.
         Err(_) => return Err(status::UNKNOWN_METHOD),
@@ -103,7 +75,7 @@ pub(crate) async fn defragment(
     _context: &Context,
     _request: DefragmentRequest,
 ) -> Result<Reply, Status> {
-    let mut running = service.defragmenter.join(&service.node);
+    let mut running = service.defragmenter.join(&service.store);
     let receiver = running.wait_for(Option::is_some).await;
     receiver
         .map_err(|_| status::STOPPED)?
@@ -118,7 +90,7 @@ pub(crate) async fn move_leader(
     _context: &Context,
     request: MoveLeaderRequest,
 ) -> Result<Reply, Status> {
-    let moved = service.node.move_leader(request.target_id).await;
+    let moved = service.store.move_leader(request.target_id).await;
     moved.map_err(|error| match error {
         TransferLeaderError::NotLeader => status::NOT_LEADER,
         TransferLeaderError::BadTransferee => status::BAD_TRANSFEREE,
@@ -133,14 +105,14 @@ pub(crate) async fn downgrade(
     _context: &Context,
     request: DowngradeRequest,
 ) -> Result<Reply, Status> {
-    let view = service.node.reader().view();
+    let view = service.store.reader().view();
     let cluster = minor(ETCD_CLUSTER_VERSION);
     match DowngradeAction::try_from(request.action) {
         // No downgrade is ever in progress. As in etcd, that is not an error.
         Ok(DowngradeAction::Cancel) => {
             let (major, minor) = cluster.unwrap_or_default();
             Ok(Reply::unary(&DowngradeResponse {
-                header: Some(service.node.header(view.revision)),
+                header: Some(service.store.header(view.revision)),
                 version: format!("{major}.{minor}"),
             }))
         }

@@ -14,10 +14,8 @@ use holdfast_net::panics;
 use holdfast_proto::etcd::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use holdfast_state::StoreError;
 use holdfast_state::backup::export::ExportError;
-use holdfast_store::internal::backup::save;
-use holdfast_store::internal::bootstrap::MemberHandle;
-use holdfast_store::internal::raft::node::Node;
-use holdfast_store::internal::version::ETCD_CLUSTER_VERSION;
+use holdfast_store::Store;
+use holdfast_store::version::ETCD_CLUSTER_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 
@@ -43,9 +41,9 @@ pub(crate) async fn snapshot(
     let permit = service.snapshots.clone().try_acquire_owned();
     let permit = permit.map_err(|_| status::TOO_MANY_REQUESTS)?;
     let (chunks, mut received) = channel::<Chunk>(CHANNEL_CAPACITY);
-    let member = service.member.clone();
+    let store = service.store.clone();
     tokio::task::spawn_blocking(move || {
-        let Ok(done) = panics::catch("snapshot", || export_and_send(&member, &chunks)) else {
+        let Ok(done) = panics::catch("snapshot", || export_and_send(&store, &chunks)) else {
             return;
         };
         if let Err(status) = &done {
@@ -67,8 +65,8 @@ pub(crate) async fn snapshot(
     Ok(Reply::streaming(method, messages))
 }
 
-fn export_and_send(member: &MemberHandle, chunks: &Sender<Chunk>) -> Result<(), Status> {
-    let dir = &member.temp_dir();
+fn export_and_send(store: &Store, chunks: &Sender<Chunk>) -> Result<(), Status> {
+    let dir = &store.temp_dir();
     let started = Instant::now();
     let failed = |error: std::io::Error| {
         status::snapshot_failed(&format!("cannot use a file in {}: {error}", dir.display()))
@@ -78,8 +76,9 @@ fn export_and_send(member: &MemberHandle, chunks: &Sender<Chunk>) -> Result<(), 
         true => Err("the client disconnected".to_owned()),
         false => Ok(()),
     };
-    let exported = save::export(member, &mut file, dir, check_cancelled)
-        .map_err(|error| export_failed(&member.node, error))?;
+    let exported = store
+        .export_snapshot(&mut file, check_cancelled)
+        .map_err(|error| export_failed(store, error))?;
     tracing::info!(
         bytes = exported.size,
         revision = exported.revision,
@@ -128,10 +127,10 @@ fn send(file: &mut File, size: u64, chunks: &Sender<Chunk>) -> std::io::Result<(
     Ok(())
 }
 
-fn export_failed(node: &Node, error: ExportError) -> Status {
+fn export_failed(store: &Store, error: ExportError) -> Status {
     match error {
         ExportError::Store(error @ (StoreError::Corrupt { .. } | StoreError::Engine { .. })) => {
-            store_failure(node, &error)
+            store_failure(store, &error)
         }
         error => status::snapshot_failed(&error.to_string()),
     }

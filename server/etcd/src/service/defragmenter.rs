@@ -1,7 +1,7 @@
 //! Runs defragmentation, which rewrites the database while the node continues to serve.
 
-use holdfast_store::internal::raft::defragment::DefragmentError;
-use holdfast_store::internal::raft::node::Node;
+use holdfast_store::Store;
+use holdfast_store::request::DefragmentError;
 use parking_lot::Mutex;
 use tokio::sync::watch::{self, Receiver};
 
@@ -20,7 +20,7 @@ impl Defragmenter {
     /// Starts a run, or joins the one in progress.
     ///
     /// A run has its own thread. It continues even if all callers cancel, because a partial run frees no space.
-    pub(crate) fn join(&self, node: &Node) -> Receiver<Completion> {
+    pub(crate) fn join(&self, store: &Store) -> Receiver<Completion> {
         let mut running = self.running.lock();
         if let Some(running) = &*running
             // If the sender was dropped, the thread has exited, with or without a result.
@@ -30,7 +30,7 @@ impl Defragmenter {
             return running.clone();
         }
         let (sender, receiver) = watch::channel(None);
-        let worker = node.clone();
+        let worker = store.clone();
         let work = move || {
             let result = worker.defragment().map_err(|error| match error {
                 DefragmentError::NoSpace(reason) => status::defragment_no_space(&reason),

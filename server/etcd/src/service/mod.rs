@@ -15,10 +15,9 @@ use holdfast_net::listener::Peer;
 use holdfast_net::offload::Offload;
 use holdfast_proto::etcd::etcdserverpb::ResponseHeader;
 use holdfast_state::auth::Access;
-use holdfast_store::internal::auth::Caller;
-use holdfast_store::internal::auth::registry_guard::Enforcement;
-use holdfast_store::internal::bootstrap::MemberHandle;
-use holdfast_store::internal::raft::node::{Node, RequestContext};
+use holdfast_store::Store;
+use holdfast_store::auth::{Caller, Enforcement};
+use holdfast_store::request::RequestContext;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use prost::Message;
 use tokio::sync::Semaphore;
@@ -67,8 +66,7 @@ pub struct Options {
 
 /// The state of the gRPC services. There is one per node, shared by all connections.
 pub(crate) struct Service {
-    pub(crate) member: MemberHandle,
-    pub(crate) node: Node,
+    pub(crate) store: Store,
     /// The metrics of each method, indexed by [`Rpc`].
     methods: Vec<MethodMetrics>,
     pub(crate) options: Options,
@@ -224,7 +222,7 @@ impl Service {
             self.user_privilege(caller),
         );
         RegistryGuard::new(
-            self.node.reader().clone(),
+            self.store.reader().clone(),
             self.options.guard,
             by_certificate,
             by_user,
@@ -254,11 +252,11 @@ impl Service {
         if caller.name().is_empty() {
             return Privilege::Anonymous;
         }
-        let view = self.node.reader().view();
+        let view = self.store.reader().view();
         if !view.auth.is_enabled() {
             Privilege::Anonymous
         } else if self
-            .node
+            .store
             .authorize_local(caller, Access::Root, &view.auth)
             .is_ok()
         {
@@ -270,17 +268,15 @@ impl Service {
 
     /// Creates the service state of a node. `stopping` becomes true when shutdown begins.
     pub(crate) fn new(
-        member: MemberHandle,
+        store: Store,
         authenticator: Authenticator,
         options: Options,
         stopping: Receiver<bool>,
     ) -> Self {
-        let node = member.node.clone();
-        let methods = metrics::methods(&node.metrics().registrar(), options.has_extensive_metrics);
-        metrics::export_range_total(&node, &methods);
+        let methods = metrics::methods(&store.metrics().registrar(), options.has_extensive_metrics);
+        metrics::export_range_total(&store, &methods);
         Self {
-            member,
-            node,
+            store,
             methods,
             options,
             stopping,
@@ -355,9 +351,9 @@ impl Service {
     ) -> Result<(Context, Bytes), Status> {
         let (client_timeout, token) = self.metadata(request.headers())?;
         let caller = self.caller(rpc, peer, token).await;
-        let server_timeout = self.member.config.request_timeout;
+        let server_timeout = self.store.config().request_timeout;
         let timeout = client_timeout.map_or(server_timeout, |timeout| timeout.min(server_timeout));
-        let limit = self.member.config.max_request_bytes + GRPC_OVERHEAD_BYTES;
+        let limit = self.store.config().max_request_bytes + GRPC_OVERHEAD_BYTES;
         // The message almost always arrives with the headers, in which case no timer is needed.
         let encoded = lazy_timeout(codec::read(request.into_body(), limit), timeout).await??;
         let received = encoded.len();
@@ -379,15 +375,15 @@ impl Service {
         if rpc.rule() == AuthRule::Public {
             return Caller::Anonymous;
         }
-        if let Some(caller) = self.authenticator.caller(&self.node, peer, token) {
+        if let Some(caller) = self.authenticator.caller(&self.store, peer, token) {
             return caller;
         }
         // Another member may have issued the token just now.
-        if self.node.reader().view().auth.is_enabled() {
-            let ctx = RequestContext::new(self.member.config.request_timeout);
-            let _ = Box::pin(self.node.read_barrier(&ctx)).await;
+        if self.store.reader().view().auth.is_enabled() {
+            let ctx = RequestContext::new(self.store.config().request_timeout);
+            let _ = Box::pin(self.store.read_barrier(&ctx)).await;
         }
-        let caller = self.authenticator.caller(&self.node, peer, token);
+        let caller = self.authenticator.caller(&self.store, peer, token);
         caller.unwrap_or(Caller::UnknownToken)
     }
 
@@ -398,7 +394,7 @@ impl Service {
             AuthRule::Root => Access::Root,
             AuthRule::Public | AuthRule::Request => return Ok(()),
         };
-        self.node.authorize(&context.ctx, access).await?;
+        self.store.authorize(&context.ctx, access).await?;
         context.guard.check_call(rpc).map_err(|error| match &self.options.snapshot_command {
             Some(command) if rpc == Rpc::Snapshot && context.peer.ip().is_loopback() => Status::new(
                 error.code(),
@@ -419,7 +415,7 @@ impl Service {
                 "grpc-timeout" => timeout = value.to_str().ok().and_then(parse_timeout),
                 HAS_LEADER
                     if value == "true"
-                        && (!self.node.status().has_leader || self.node.is_cut_off()) =>
+                        && (!self.store.status().has_leader || self.store.is_cut_off()) =>
                 {
                     return Err(status::NO_LEADER);
                 }
@@ -464,8 +460,11 @@ impl Service {
         };
         let call = call.into_owned();
         if timeout.is_some() || require_leader {
-            let cancellable =
-                Cancellable::new(chunks, timeout, require_leader.then(|| self.node.cut_off()));
+            let cancellable = Cancellable::new(
+                chunks,
+                timeout,
+                require_leader.then(|| self.store.cut_off()),
+            );
             codec::streaming_response(cancellable, call)
         } else {
             codec::streaming_response(chunks, call)
@@ -484,14 +483,14 @@ fn requires_leader(headers: &HeaderMap) -> bool {
 /// Fills in a response header, in which the state machine has set only the revision.
 pub(crate) fn fill_header(service: &Service, header: &mut Option<ResponseHeader>) {
     let revision = header.as_ref().map_or(0, |header| header.revision);
-    *header = Some(service.node.header(revision));
+    *header = Some(service.store.header(revision));
 }
 
 /// Stops the node because its store cannot be read, and returns the status for the client.
-pub(crate) fn store_failure(node: &Node, error: &holdfast_state::StoreError) -> Status {
-    node.stop_with_error(format!(
+pub(crate) fn store_failure(store: &Store, error: &holdfast_state::StoreError) -> Status {
+    store.stop_with_error(format!(
         "the store cannot be read: {}",
-        holdfast_store::internal::types::error_chain(error)
+        holdfast_api::error_chain(error)
     ));
     status::STORE_FAILURE
 }

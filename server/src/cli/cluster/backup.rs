@@ -7,7 +7,8 @@ use std::path::{self, Path, PathBuf};
 use std::time::SystemTime;
 
 use age::secrecy::SecretString;
-use holdfast_store::internal::backup::restore::{self, Options};
+use holdfast_store::backup::restore;
+use holdfast_store::backup::restore::Options;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempDir};

@@ -14,7 +14,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_store::internal::types::error_chain;
+use holdfast_api::error_chain;
 
 use crate::config::Config;
 use crate::config::layout::Layout;

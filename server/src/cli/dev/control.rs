@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use holdfast_store::internal::storage::data_dir;
+use holdfast_store::data_dir;
 
 use super::BoxError;
 use super::dir::{self, Topology};

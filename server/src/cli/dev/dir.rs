@@ -7,7 +7,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use holdfast_store::internal::storage::data_dir;
+use holdfast_store::data_dir;
 use serde::{Deserialize, Serialize};
 
 use super::{BoxError, DevArgs};

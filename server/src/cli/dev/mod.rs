@@ -21,7 +21,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use futures_util::future::join_all;
 use holdfast_net::dialer::Dialer;
 use holdfast_net::tls::Tls;
-use holdfast_store::internal::version::HOLDFAST_VERSION;
+use holdfast_store::version::HOLDFAST_VERSION;
 use rustix::process::Signal;
 
 use self::control::{Control, describe_partition};

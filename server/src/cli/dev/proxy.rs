@@ -1,5 +1,6 @@
 //! A TCP proxy that partitions the members of a cluster. It needs no privileges and works with TLS, because it finds
 //! the source of a connection in `/proc`. The testkit includes this file, so it imports nothing from this crate.
+#![allow(unreachable_pub, reason = "the testkit exports it")]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -57,7 +58,7 @@ impl Sources {
 }
 
 /// Forwards connections on one thread. Dropping it closes them.
-pub(crate) struct PartitionProxy {
+pub struct PartitionProxy {
     runtime: Handle,
     /// The members on one side of the partition.
     side: watch::Sender<Vec<usize>>,
@@ -66,7 +67,8 @@ pub(crate) struct PartitionProxy {
 }
 
 impl PartitionProxy {
-    pub(crate) fn new() -> io::Result<Self> {
+    /// Starts the thread.
+    pub fn new() -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         let proxy = Self {
@@ -80,12 +82,7 @@ impl PartitionProxy {
     }
 
     /// Listens on `address`, and forwards the connections of other members to `member` at `target`.
-    pub(crate) fn forward(
-        &self,
-        address: &str,
-        member: usize,
-        target: SocketAddr,
-    ) -> io::Result<()> {
+    pub fn forward(&self, address: &str, member: usize, target: SocketAddr) -> io::Result<()> {
         let _context = self.runtime.enter();
         let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
@@ -109,12 +106,13 @@ impl PartitionProxy {
         Ok(())
     }
 
-    pub(crate) fn set_pid(&self, member: usize, pid: u32) {
+    /// Records the process of a member.
+    pub fn set_pid(&self, member: usize, pid: u32) {
         self.sources.lock().pids.insert(member, pid);
     }
 
     /// Holds back all traffic between these members and the others. Replaces any earlier partition.
-    pub(crate) fn partition(&self, side: &[usize]) {
+    pub fn partition(&self, side: &[usize]) {
         // Scan first, so that the connections within each side do not wait for it.
         self.sources.lock().scan();
         self.side.send_replace(side.to_vec());

@@ -62,14 +62,14 @@ impl<'a, W: Write> Printer<'a, W> {
             }
             Err(error) => self.print_corruption(
                 "summary",
-                json!({"reason": holdfast_store::internal::types::error_chain(&error)}),
+                json!({"reason": holdfast_api::error_chain(&error)}),
             )?,
         }
         match dump::live_keys(self.engine) {
             Ok(count) => self.print_line("live keys", json!({ "count": count }))?,
             Err(error) => self.print_corruption(
                 "live keys",
-                json!({"reason": holdfast_store::internal::types::error_chain(&error)}),
+                json!({"reason": holdfast_api::error_chain(&error)}),
             )?,
         }
         for family in FAMILIES {
@@ -127,8 +127,7 @@ impl<'a, W: Write> Printer<'a, W> {
         let read = dump::items(self.engine, family, &filter, &mut |item| {
             output = match &item {
                 Item::Corrupt { key, value, error } => {
-                    let mut fields =
-                        json!({ "reason": holdfast_store::internal::types::error_chain(error) });
+                    let mut fields = json!({ "reason": holdfast_api::error_chain(error) });
                     add_bytes(&mut fields, "stored_key", key);
                     fields["stored_value_hex"] = hex(value).into();
                     self.print_corruption(schema::name(family), fields)
@@ -144,7 +143,7 @@ impl<'a, W: Write> Printer<'a, W> {
         output?;
         if let Err(error) = read {
             // The engine cannot continue a scan after a read error.
-            let fields = json!({ "reason": holdfast_store::internal::types::error_chain(&error), "note": "the rest of this column family was not read" });
+            let fields = json!({ "reason": holdfast_api::error_chain(&error), "note": "the rest of this column family was not read" });
             self.print_corruption(schema::name(family), fields)?;
         }
         Ok(())

@@ -22,7 +22,7 @@ use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::WalError;
 use holdfast_state::wal::dump::{Content, EntryKind, Item};
 use holdfast_state::{LogId, Membership, Vote};
-use holdfast_store::internal::storage::data_dir;
+use holdfast_store::data_dir;
 use prost::Message as _;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use holdfast_store::internal::storage::data_dir;
+use holdfast_store::data_dir;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StateArgs {
@@ -62,7 +62,7 @@ fn print(args: &StateArgs) -> Result<(), String> {
         format!(
             "cannot read the database in {}: {}",
             dir.display(),
-            holdfast_store::internal::types::error_chain(&error)
+            holdfast_api::error_chain(&error)
         )
     })?;
     let mut output = io::BufWriter::new(io::stdout().lock());

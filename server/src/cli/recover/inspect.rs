@@ -7,9 +7,8 @@ use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::{RealFs, WalFs};
 use holdfast_state::wal::dump::{Content, EntryKind};
 use holdfast_state::{LogId, Members, Membership, SnapshotMeta, Vote};
-use holdfast_store::internal::raft::startup_check::Reconciliation;
-use holdfast_store::internal::raft::startup_check::{self, CheckError};
-use holdfast_store::internal::storage::data_dir::{Identity, RecoveryDir};
+use holdfast_store::data_dir;
+use holdfast_store::data_dir::{CheckError, Identity, Reconciliation, RecoveryDir};
 
 use super::BoxError;
 
@@ -71,11 +70,11 @@ impl Inspection {
     ) -> Result<Self, BoxError> {
         let applied = database.applied();
         let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        let state = startup_check::StatePosition {
+        let state = data_dir::StatePosition {
             applied,
             installed: database.installed,
         };
-        let agreed = startup_check::compare(state, index(wal.purged), index(wal.last), |id| {
+        let agreed = data_dir::compare(state, index(wal.purged), index(wal.last), |id| {
             Ok::<_, CheckError>(
                 wal.entries
                     .get(&id.index)
@@ -223,7 +222,7 @@ impl DatabaseState {
             })
         };
         read().map_err(|error: holdfast_state::StoreError| {
-            let error = holdfast_store::internal::types::error_chain(&error);
+            let error = holdfast_api::error_chain(&error);
             format!("cannot read the database in {}: {error}", path.display()).into()
         })
     }

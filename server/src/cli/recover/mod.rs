@@ -32,7 +32,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use holdfast_store::internal::storage::data_dir::{DataDirError, RecoveryDir};
+use holdfast_store::data_dir::{DataDirError, RecoveryDir};
 
 use self::inspect::{Decision, Inspection};
 use crate::config::layout::Layout;
@@ -74,7 +74,7 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
             let _ = writeln!(
                 io::stderr(),
                 "holdfast recover: {}",
-                holdfast_store::internal::types::error_chain(&*error)
+                holdfast_api::error_chain(&*error)
             );
             ExitCode::FAILURE
         }

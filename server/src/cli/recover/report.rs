@@ -5,7 +5,7 @@ use std::path::Path;
 
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::LogId;
-use holdfast_store::internal::storage::data_dir::RecoveryDir;
+use holdfast_store::data_dir::RecoveryDir;
 
 use super::inspect::{Inspection, Plan};
 use crate::cli::format::{Align, table};

@@ -13,8 +13,7 @@ use holdfast_proto::command::{Batch, Command, MemberChange};
 use holdfast_state::fs::RealFs;
 use holdfast_state::wal::{Wal, WalOptions, Worker};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
-use holdfast_store::internal::bootstrap::ids;
-use holdfast_store::internal::storage::data_dir::RecoveryDir;
+use holdfast_store::data_dir::{RecoveryDir, recovered_cluster_id};
 use parking_lot::Mutex;
 use prost::Message as _;
 
@@ -72,8 +71,7 @@ pub(super) fn run_step(
         Step::Begin if dir.has_begun() => {}
         Step::Begin => {
             let former = dir.identity();
-            let cluster =
-                ids::recovered_cluster_id(former.cluster_id, former.member_id, now.as_nanos());
+            let cluster = recovered_cluster_id(former.cluster_id, former.member_id, now.as_nanos());
             dir.begin(cluster)?;
         }
         Step::ForgetPeers => dir.forget_peers()?,

@@ -17,8 +17,7 @@ use holdfast_state::wal::{Wal, WalOptions};
 use holdfast_state::{
     BATCH_FORMAT, Entry, FEATURE_LEVEL, LogId, Membership, Options, Payload, StateMachine, Vote,
 };
-use holdfast_store::internal::storage::data_dir::{DataDir, Identity};
-use holdfast_store::internal::storage::peer_progress;
+use holdfast_store::data_dir::{DataDir, Identity};
 use prost::Message as _;
 
 use super::inspect::{Decision, Inspection, Plan};
@@ -68,7 +67,7 @@ fn member(path: &Path, entries: &[Entry], applied: usize, committed: usize) {
     let mut machine = StateMachine::open(Arc::new(engine), Options::default()).unwrap();
     machine.apply(&entries[..applied]).unwrap();
     machine.flush().unwrap();
-    std::fs::write(dir.member().join(peer_progress::FILE), "{}").unwrap();
+    std::fs::write(dir.member().join("remembered.json"), "{}").unwrap();
 }
 
 fn commands(ops: Vec<Op>) -> Payload {
@@ -172,7 +171,7 @@ fn assert_recovered(path: &Path, before: &[Entry]) -> u64 {
     assert_eq!(ids, [OWN]);
     assert!(inspection.members.is_removed(2) && inspection.members.is_removed(3));
     assert_eq!(inspection.uncommitted(), 0);
-    assert!(!path.join("member").join(peer_progress::FILE).exists());
+    assert!(!path.join("member").join("remembered.json").exists());
 
     let dir = open_dir(path).unwrap();
     assert_eq!(dir.log_cluster_id(), CLUSTER);

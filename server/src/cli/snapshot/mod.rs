@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use holdfast_store::internal::backup::{self, BackupError, file};
+use holdfast_store::backup;
+use holdfast_store::backup::{BackupError, file};
 
 use self::restore::RestoreArgs;
 use self::status::OutputFormat;
@@ -70,7 +71,7 @@ pub(super) fn run(command: &SnapshotCommand) -> Result<ExitCode, clap::Error> {
     Ok(match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            log(&holdfast_store::internal::types::error_chain(&*error));
+            log(&holdfast_api::error_chain(&*error));
             ExitCode::FAILURE
         }
     })

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use holdfast_net::url::check_peer;
-use holdfast_store::internal::backup::BackupError;
-use holdfast_store::internal::backup::restore::{self, Options};
-use holdfast_store::internal::bootstrap::Config;
+use holdfast_store::backup::restore::Options;
+use holdfast_store::backup::{BackupError, restore};
+use holdfast_store::config::Config;
 
 use super::reporter;
 use crate::cli::usage_error;

@@ -71,6 +71,7 @@ impl Workers {
             sessions: Arc::default(),
             gc: Default::default(),
             databases: databases.clone(),
+            marker: None,
             observer: Box::new(()),
         };
         let (apply_worker, apply) = ApplyWorker::new(machine, 1, outputs, runtime);

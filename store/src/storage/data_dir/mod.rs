@@ -34,7 +34,7 @@ use identity::{
     IdentityFile, parse_identity, parse_log_cluster_id, read_identity, write_identity_on_full_disk,
 };
 pub use recovering::RecoveryDir;
-pub use restoring::RestoreDir;
+pub(crate) use restoring::RestoreDir;
 
 use super::peer_progress::REPLACE_MEMBER_HINT;
 use super::{disk_monitor, peer_progress};

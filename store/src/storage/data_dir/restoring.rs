@@ -13,7 +13,7 @@ use super::{
 /// A data directory that is being restored from a snapshot. Until [`RestoreDir::finish`], no node can start on it, and
 /// another restore starts over.
 #[derive(Debug)]
-pub struct RestoreDir {
+pub(crate) struct RestoreDir {
     data_dir: PathBuf,
     member: PathBuf,
     wal_dir: PathBuf,
@@ -24,7 +24,7 @@ pub struct RestoreDir {
 
 impl RestoreDir {
     /// Creates the directory, or clears an incomplete restore. Any other content is an error.
-    pub fn begin(
+    pub(crate) fn begin(
         data_dir: &Path,
         wal_dir: Option<&Path>,
         identity: Identity,
@@ -76,17 +76,17 @@ impl RestoreDir {
     }
 
     /// Returns the WAL directory, which is initially empty.
-    pub fn wal(&self) -> PathBuf {
+    pub(crate) fn wal(&self) -> PathBuf {
         self.member.join(&self.wal_dir)
     }
 
     /// Returns the database directory, which is initially empty.
-    pub fn database(&self) -> PathBuf {
+    pub(crate) fn database(&self) -> PathBuf {
         self.member.join("db")
     }
 
     /// Completes the restore, so that nodes can start. The WAL and the database must be complete and durable.
-    pub fn finish(self) -> Result<(), DataDirError> {
+    pub(crate) fn finish(self) -> Result<(), DataDirError> {
         super::boot_ids::init_restored(&self.member)?;
         for dir in [&self.wal(), &self.database(), &self.member, &self.data_dir] {
             sync_dir(dir).map_err(|error| io_error(dir, error))?;

@@ -10,7 +10,7 @@ use holdfast_state::{Reader, StoreError};
 
 use super::{Core, Shard};
 use crate::auth::Caller;
-use crate::auth::registry_guard::WatchRule;
+use crate::auth::WatchRule;
 use crate::watch::catch_up::ScanResult;
 use crate::watch::hub::{Command, Create, Request};
 use crate::watch::outbox::{NoticeKind, Outbox, WatchRejection};
