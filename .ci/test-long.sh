@@ -4,7 +4,7 @@
 # usage: make test-long [PARTS="faults mutants"]
 set -euo pipefail
 cd "$(dirname "$0")/.."
-parts=(faults controls robustness delays repetitions seeds benches browser clients kube-rs kueue envtest library package control-plane cluster etcd-e2e upgrade doc mutants dist deploy)
+parts=(faults controls robustness delays repetitions seeds benches browser clients kube-rs kueue envtest library etcd-only package control-plane cluster etcd-e2e upgrade doc mutants dist deploy)
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 # The upgrade test starts from the last release. Until there is one, it starts from this commit.
@@ -89,6 +89,16 @@ part_package() { make --no-print-directory package; }
 
 # The store as a dependency of a project outside of the workspace.
 part_library() { tests --test library -- --ignored; }
+
+# The tests of etcd's API, on a binary without the feature `kubernetes`.
+part_etcd-only() {
+  local build=(-p holdfast-server --locked --no-default-features --features rocksdb,mimalloc,cli)
+  cargo build "${build[@]}" --profile quick
+  mv target/quick/holdfast target/holdfast-etcd-only
+  export HOLDFAST_BIN=$PWD/target/holdfast-etcd-only
+  tests --test server -- --ignored without_kubernetes::
+  tests --test server --test live -- etcd:: ::holdfast --skip passwords_and_tokens_do_not_leak
+}
 
 # Upstream kube-apiserver, kube-controller-manager and kube-scheduler.
 part_control-plane() {

@@ -24,7 +24,9 @@ use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
 
 use crate::config::layout::Layout;
 use crate::config::{Config, Environment, syntax};
-use crate::{envtest, serve};
+#[cfg(feature = "kubernetes")]
+use crate::envtest;
+use crate::serve;
 
 /// The exit code for an invalid command line, as in etcd.
 const USAGE_EXIT_CODE: u8 = 2;
@@ -48,6 +50,7 @@ enum Command {
     #[command(flatten)]
     Cluster(cluster::ClusterCommand),
     Dev(dev::DevArgs),
+    #[cfg(feature = "kubernetes")]
     Envtest(envtest::EnvtestArgs),
     Status(status::StatusArgs),
     /// Print the admin kubeconfig for a node's Kubernetes API
@@ -93,8 +96,10 @@ enum Invocation {
 
 /// Parses the arguments and the environment of this process, and runs the node or the subcommand.
 pub fn main() -> ExitCode {
-    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-    if let Some(code) = envtest::run_by_name(&program) {
+    #[cfg(feature = "kubernetes")]
+    if let Some(code) =
+        envtest::run_by_name(std::env::args_os().next().unwrap_or_default().as_ref())
+    {
         return code;
     }
     let environment: Vec<_> = std::env::vars_os().collect();
@@ -192,6 +197,7 @@ fn run(invocation: Invocation) -> Result<ExitCode, clap::Error> {
                 ExitCode::SUCCESS
             }
             Command::Dev(args) => dev::run(&args),
+            #[cfg(feature = "kubernetes")]
             Command::Envtest(args) => envtest::run(&args),
             Command::Status(args) => status::run(&args)?,
             Command::Kubeconfig { data_dir } => kubeconfig::run(&Layout::find(data_dir.as_deref())),

@@ -623,14 +623,14 @@ fn initial_cluster_must_match_the_member() {
     let error =
         attempt(&["--initial-cluster=default=http://localhost:2380,b=http://localhost:2380"])
             .unwrap_err();
-    assert!(error.to_string().contains("twice"), "{error}");
+    assert!(error.contains("twice"), "{error}");
     let error = attempt(&["--initial-cluster=other=http://localhost:2380"]).unwrap_err();
     assert_eq!(
-        error.to_string(),
+        error,
         r#"couldn't find local name "default" in --initial-cluster"#
     );
     let error = attempt(&["--initial-cluster=default=http://10.0.0.1:2380"]).unwrap_err();
-    assert!(error.to_string().contains("make them equal"), "{error}");
+    assert!(error.contains("make them equal"), "{error}");
 }
 
 #[test]

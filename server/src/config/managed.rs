@@ -209,8 +209,9 @@ impl Config {
                     .then_some(host_name)
                     .filter(|name| is_certificate_name(name)),
             )
-            .chain(self.advertise_address.map(|address| address.to_string()))
-            .chain([self.service_cidr.first().to_string()]);
+            .chain(self.advertise_address.map(|address| address.to_string()));
+        #[cfg(feature = "kubernetes")]
+        let names = names.chain([self.service_cidr.first().to_string()]);
         let normalize = |name: String| match name.parse::<std::net::IpAddr>() {
             Ok(address) => (!address.is_unspecified()).then(|| address.to_string()),
             Err(_) => Some(name),

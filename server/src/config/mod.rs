@@ -5,6 +5,8 @@
 
 mod api;
 pub(crate) mod flags;
+#[cfg(feature = "kubernetes")]
+mod kubernetes;
 pub(crate) mod layout;
 mod managed;
 pub(crate) mod syntax;
@@ -13,10 +15,8 @@ mod values;
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_apiserver::faults::FaultInjector;
 use holdfast_net::tls::{ClientAuthMode, Settings};
 use holdfast_net::url::{ListenUrl, check_client, check_peer};
 use holdfast_store::config::{GcOptions, MemoryBudget, Retention};
@@ -67,13 +67,16 @@ pub struct Config {
     /// The address at which pods reach the Kubernetes API of this member.
     pub advertise_address: Option<std::net::IpAddr>,
     /// Authentication, authorization, admission and audit settings of the Kubernetes API.
+    #[cfg(feature = "kubernetes")]
     pub api_auth: holdfast_apiserver::options::AuthOptions,
     /// The range of Service cluster IPs.
+    #[cfg(feature = "kubernetes")]
     pub service_cidr: holdfast_apiserver::options::ServiceCidr,
     /// Whether the Kubernetes API collects garbage, finalizes namespaces and so on. Has no flag.
     pub runs_controllers: bool,
     /// The faults that a test server injects into the Kubernetes API. Has no flag.
-    pub api_faults: Option<Arc<FaultInjector>>,
+    #[cfg(feature = "kubernetes")]
+    pub api_faults: Option<std::sync::Arc<holdfast_apiserver::faults::FaultInjector>>,
     /// Whether the etcd API rejects writes and anonymous reads of the Kubernetes API's keys.
     pub guards_registry: bool,
     /// TLS settings for the client listeners, and for status requests to other members.
@@ -227,6 +230,9 @@ const PEER_FLAGS: [&str; 4] = [
     "initial-cluster-state",
 ];
 
+/// Whether this build has the Kubernetes API.
+pub(crate) const HAS_KUBERNETES: bool = cfg!(feature = "kubernetes");
+
 /// The URL of the Kubernetes API if none of etcd's URL and cluster flags is set.
 const DEFAULT_API_URL: &str = "https://127.0.0.1:6443";
 
@@ -279,6 +285,7 @@ impl Config {
 
     /// Derives the defaults that depend on other flags.
     fn complete(mut values: Values) -> Result<Self, ConfigError> {
+        api::check_supported(&values)?;
         if let Some(url) = api::secure_url(&values)? {
             values.set(
                 known_flag("listen-api-urls"),
@@ -291,7 +298,7 @@ impl Config {
             .iter()
             .chain(&PEER_FLAGS)
             .chain(&["initial-cluster-token", "listen-api-urls"]);
-        if !url_and_cluster_flags.any(|flag| values.is_set(flag)) {
+        if HAS_KUBERNETES && !url_and_cluster_flags.any(|flag| values.is_set(flag)) {
             let flag = known_flag("listen-api-urls");
             values.set(
                 flag,
@@ -462,9 +469,12 @@ impl Config {
             api_identity: api::identity(values, "tls-cert-file", "tls-private-key-file")?,
             tls_protocol: protocol,
             advertise_address: api::advertise_address(values)?,
-            api_auth: api::api_auth(values)?,
-            service_cidr: api::service_cidr(values)?,
+            #[cfg(feature = "kubernetes")]
+            api_auth: kubernetes::api_auth(values)?,
+            #[cfg(feature = "kubernetes")]
+            service_cidr: kubernetes::service_cidr(values)?,
             runs_controllers: true,
+            #[cfg(feature = "kubernetes")]
             api_faults: None,
             guards_registry: values.boolean("guard-registry"),
             listen_client_urls,

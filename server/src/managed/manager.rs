@@ -5,10 +5,15 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use holdfast_apiserver::storage::codec::Encoded;
-use holdfast_apiserver::storage::{Compare, Op, RangeRequest, Storage, StorageError, Txn};
+use holdfast_proto::command::command::Op;
+use holdfast_proto::etcd::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use holdfast_proto::etcd::etcdserverpb::request_op::Request;
+use holdfast_proto::etcd::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use holdfast_state::CommandResponse;
 use holdfast_store::Store;
-use holdfast_store::request::RequestContext;
+use holdfast_store::request::{NodeError, RequestContext};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -16,7 +21,6 @@ use super::files;
 use super::protocol::Failure;
 use super::state::{ClusterState, MemberRecord};
 use crate::config::Config;
-use crate::kube_storage::NodeStorage;
 
 /// It is outside `/registry/`, which a kube-apiserver may use on a member that serves no Kubernetes API itself.
 const KEY: &[u8] = b"/holdfast/cluster";
@@ -29,7 +33,6 @@ const MAX_UPDATE_ATTEMPTS: usize = 16;
 pub(crate) struct Manager {
     pub(super) config: Arc<Config>,
     pub(super) store: Store,
-    storage: NodeStorage,
     /// Called after the files have been written.
     on_write: Box<dyn Fn() + Send + Sync>,
     /// Held while the files are written.
@@ -50,7 +53,6 @@ impl Manager {
         on_write: Box<dyn Fn() + Send + Sync>,
     ) -> Self {
         Self {
-            storage: NodeStorage::new(store.clone()),
             config: Arc::new(config),
             store,
             on_write,
@@ -61,24 +63,25 @@ impl Manager {
         }
     }
 
-    pub(super) fn context(&self) -> RequestContext {
-        RequestContext::new(self.config.store.request_timeout)
-    }
-
     /// Returns the newer of the two copies, the revision of the stored one, and whether that is up to date.
-    async fn read(&self) -> Result<(ClusterState, i64, bool), StorageError> {
+    async fn read(&self) -> Result<(ClusterState, i64, bool), NodeError> {
         let local = self.local.lock().await.state.clone();
         let request = RangeRequest {
             key: Bytes::from_static(KEY),
             ..RangeRequest::default()
         };
-        let record = self
-            .storage
-            .range(&self.storage.snapshot(), &request)?
+        let reader = self.store.reader();
+        let found = reader.range(&reader.view(), &request).map_err(|error| {
+            self.store
+                .stop_with_error(format!("the cluster state cannot be read: {error}"));
+            NodeError::Stopped
+        })??;
+        let record = found
             .records
-            .next();
+            .first()
+            .map(holdfast_state::Record::to_key_value);
         let revision = record.as_ref().map_or(0, |record| record.mod_revision);
-        let stored = record.and_then(|record| local.unseal(&record.value.into_storage()));
+        let stored = record.and_then(|record| local.unseal(&record.value));
         Ok(match stored {
             Some(stored) if stored.generation >= local.generation => (stored, revision, true),
             _ => (local, revision, false),
@@ -92,8 +95,8 @@ impl Manager {
 
     /// Returns the state, including all acknowledged changes.
     pub(super) async fn latest(&self) -> Result<ClusterState, Failure> {
-        self.storage
-            .read_barrier()
+        self.store
+            .read_barrier(&self.store.context())
             .await
             .map_err(|_| Failure::no_quorum())?;
         self.state().await
@@ -105,8 +108,8 @@ impl Manager {
         change: impl Fn(&mut ClusterState) -> Result<T, String>,
     ) -> Result<T, Failure> {
         for _ in 0..MAX_UPDATE_ATTEMPTS {
-            self.storage
-                .read_barrier()
+            self.store
+                .read_barrier(&self.store.context())
                 .await
                 .map_err(|_| Failure::no_quorum())?;
             let (old, revision, is_stored) = self.read().await?;
@@ -116,20 +119,7 @@ impl Manager {
                 return Ok(output);
             }
             state.advance(SystemTime::now());
-            let txn = Txn {
-                compares: vec![Compare::ModRevision(Bytes::from_static(KEY), revision)],
-                ops: vec![Op::Put {
-                    key: Bytes::from_static(KEY),
-                    value: Encoded::from_storage(state.seal().into()),
-                    lease: 0,
-                }],
-            };
-            if self
-                .storage
-                .txn(txn, "holdfast".to_owned())
-                .await?
-                .is_some()
-            {
+            if self.replace(revision, &state).await? {
                 self.write_files(state).await?;
                 return Ok(output);
             }
@@ -137,6 +127,35 @@ impl Manager {
         Err(Failure::unavailable(
             "the cluster state keeps changing; try again",
         ))
+    }
+
+    /// Stores the state, unless the stored one has changed since `revision`. Returns whether it did.
+    async fn replace(&self, revision: i64, state: &ClusterState) -> Result<bool, NodeError> {
+        let unchanged = Compare {
+            result: CompareResult::Equal.into(),
+            target: CompareTarget::Mod.into(),
+            key: Bytes::from_static(KEY),
+            target_union: Some(TargetUnion::ModRevision(revision)),
+            ..Compare::default()
+        };
+        let put = PutRequest {
+            key: Bytes::from_static(KEY),
+            value: state.seal().into(),
+            ..PutRequest::default()
+        };
+        let txn = TxnRequest {
+            compare: vec![unchanged],
+            success: vec![RequestOp {
+                request: Some(Request::RequestPut(put)),
+            }],
+            failure: Vec::new(),
+        };
+        let ctx = RequestContext {
+            author: "holdfast".to_owned(),
+            ..self.store.context()
+        };
+        let response = self.store.propose(&ctx, Op::Txn(txn)).await?;
+        Ok(matches!(response, CommandResponse::Txn(response) if response.succeeded))
     }
 
     /// Writes the files, if the state has changed or certificates may be due.
@@ -197,7 +216,7 @@ impl Manager {
                 // This fails until the leader agrees that the member has caught up.
                 let _ = self
                     .store
-                    .promote_member(&self.context(), status.member_id)
+                    .promote_member(&self.store.context(), status.member_id)
                     .await;
             }
             return Ok(());

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_apiserver::storage::StorageError;
-use holdfast_machinery::meta::status::Status;
+use holdfast_store::request::NodeError;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +21,9 @@ pub(crate) enum Request {
         name: String,
         peer_url: String,
         replace: Option<String>,
+        /// Whether the new member was built without the Kubernetes API.
+        #[serde(default)]
+        lacks_kubernetes: bool,
     },
     // The remaining calls need an administrator's certificate.
     /// Returns a [`Progress`].
@@ -99,8 +101,8 @@ impl Failure {
     }
 }
 
-impl From<StorageError> for Failure {
-    fn from(error: StorageError) -> Self {
-        Self::unavailable(Status::from(error).message)
+impl From<NodeError> for Failure {
+    fn from(error: NodeError) -> Self {
+        Self::unavailable(error.to_string())
     }
 }

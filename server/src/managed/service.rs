@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::{Either, join_all};
-use holdfast_apiserver::{ApiServer, bytes_response};
-use holdfast_machinery::auth::MASTERS_GROUP;
 use holdfast_net::body::Body;
 use holdfast_net::dialer::{Connector as _, Dialer};
 use holdfast_net::listener::{Peer, RequestBody, Serve};
@@ -15,13 +13,16 @@ use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::RequestError;
 use holdfast_store::request::{MembershipError, NodeError};
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{Method, Response, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
 
 use super::manager::Manager;
 use super::protocol::{Failure, Joined, PATH, Progress, Request};
 use super::token::Token;
+use crate::kubernetes::ApiServer;
+use crate::pki::MASTERS_GROUP;
+use crate::response::uncached;
 
 const MAX_BODY_BYTES: usize = 4096;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,7 +49,7 @@ impl Serve for ClusterApi {
                     Ok(value) => (StatusCode::OK, "application/json", value.to_string()),
                     Err(failure) => (failure.status, "text/plain", failure.message),
                 };
-                bytes_response(status, HeaderValue::from_static(media_type), body.into())
+                uncached(status, media_type, body)
             })),
         }
     }
@@ -107,12 +108,18 @@ impl ClusterApi {
                     name,
                     peer_url,
                     replace,
+                    lacks_kubernetes,
                 },
                 _,
             ) => {
                 let token = self.authenticate(&token).await.inspect_err(|failure| {
                     tracing::warn!(peer = %peer.address, error = failure.message, "rejected a join");
                 })?;
+                if lacks_kubernetes && self.kubernetes.is_some() {
+                    return Err(Failure::conflict(
+                        "this cluster serves the Kubernetes API; join it with a build that has the cargo feature `kubernetes`",
+                    ));
+                }
                 let joined = self.join(&name, &peer_url, replace.as_deref()).await?;
                 tracing::info!(peer = %peer.address, token = token.id, name, peer_url, "a member is joining");
                 Ok(json!(joined))
@@ -261,7 +268,7 @@ impl ClusterApi {
         for id in obsolete {
             manager
                 .store
-                .remove_member(&manager.context(), id)
+                .remove_member(&manager.store.context(), id)
                 .await
                 .map_err(|error| self.describe(&error))?;
         }
@@ -269,7 +276,7 @@ impl ClusterApi {
             let urls = [peer_url.to_owned()];
             manager
                 .store
-                .add_member(&manager.context(), &urls, true)
+                .add_member(&manager.store.context(), &urls, true)
                 .await
                 .map_err(|error| self.describe(&error))?;
         }

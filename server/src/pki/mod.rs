@@ -10,12 +10,14 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use holdfast_machinery::auth::MASTERS_GROUP;
 use holdfast_net::tls::{Identity, Settings, write_private_file};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::KeyPair;
 
 use self::authority::{Authority, Existing, Leaf, certificates, parse_key};
+
+/// The organization of the certificates of administrators, as in Kubernetes.
+pub(crate) const MASTERS_GROUP: &str = "system:masters";
 
 /// The server name that selects the certificate of the cluster API, which shares the port of the Kubernetes API.
 pub(crate) const JOIN_SERVER_NAME: &str = "join.holdfast.internal";

@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 
 use super::StartError;
 use crate::config::Config;
+use crate::kubernetes;
 use crate::pki::kubeconfig::{Credentials, KUBECONFIG};
 use crate::pki::{JOIN_SERVER_NAME, Pki, write_if_changed};
 use crate::shell;
@@ -137,17 +138,13 @@ pub(super) fn load_for_api(
     let dir = &config.api_cert_dir;
     let open = || {
         ensure_generated(config, address)?;
-        let mut client_cas = Vec::from_iter(config.api_auth.client_ca_file.clone());
+        let (client_ca, proxy) = kubernetes::ca_files(config);
+        let mut client_cas = Vec::from_iter(client_ca);
         let identity = config.api_identity.clone().or_else(|| {
             let pki = Pki::new(dir);
             client_cas.insert(0, pki.ca_file());
             Some(pki.identity("apiserver"))
         });
-        let proxy = config
-            .api_auth
-            .request_header
-            .as_ref()
-            .map(|proxy| proxy.client_ca_file.clone());
         let tls = Tls::open(Settings {
             identity,
             named_identity: config.is_managed.then(|| {
@@ -186,7 +183,7 @@ pub(super) fn load_for_api(
     })
 }
 
-/// Logs whether objects can be accessed without going through the Kubernetes API, and whether kubelets are verified.
+/// Logs whether objects can be accessed without going through the Kubernetes API.
 pub(super) fn log_registry_guard(config: &Config) {
     if config.guards_registry {
         tracing::info!(
@@ -195,12 +192,6 @@ pub(super) fn log_registry_guard(config: &Config) {
     } else {
         tracing::warn!(
             "--guard-registry=false: etcd clients can read and write every object, bypassing RBAC"
-        );
-    }
-    let proxy = &config.api_auth.proxy;
-    if proxy.kubelet_identity.is_some() && proxy.kubelet_ca_file.is_none() {
-        tracing::warn!(
-            "the certificates of kubelets are not verified; set --kubelet-certificate-authority"
         );
     }
     if let Some(url) = config.unauthenticated_peer_url() {

@@ -1,12 +1,10 @@
 //! Builds a node from its configuration, starts it and shuts it down.
 //!
-//! - `apiserver`: connects the Kubernetes API server to the node.
 //! - `banner`: the first commands to try. `certificates`: loads and renews certificates.
 //! - `etcd_migration`: instructions for importing an etcd data directory.
 //! - `process`: runs the node as a process. `systemd`: notifies the service manager.
 //! - `quarantine`: runs a member that must not participate in its cluster.
 
-mod apiserver;
 pub(crate) mod banner;
 mod certificates;
 mod etcd_migration;
@@ -19,8 +17,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_apiserver::ApiServer;
-use holdfast_apiserver::storage::encryption::EncryptionConfig;
 use holdfast_etcd::authentication::{Authenticator, TokenProvider};
 use holdfast_etcd::http::{AccessController, Endpoints, HttpHandler, MetricsRouter};
 use holdfast_etcd::registry_guard;
@@ -39,6 +35,7 @@ use holdfast_store::{Builder, Store};
 pub use process::run;
 
 use crate::config::{Config, ConfigError};
+use crate::kubernetes::{self, ApiServer, NodeParts};
 use crate::managed;
 use crate::managed::manager::Manager;
 use crate::managed::service::ClusterApi;
@@ -66,12 +63,9 @@ pub enum StartError {
     /// The certificates and keys from `holdfast init` or `holdfast join` cannot be read or renewed.
     #[error(transparent)]
     Managed(io::Error),
-    /// An encryption key is missing. The message says what to do.
+    /// The Kubernetes API cannot read its files or its objects. The message says what to do.
     #[error("{0}")]
-    Encryption(String),
-    /// The Kubernetes API is on, but the store has the data of another API server. The message says what to do.
-    #[error("{0}")]
-    ForeignObjects(String),
+    Kubernetes(String),
     /// The certificates of the Kubernetes API cannot be read or generated.
     #[error("cannot use the certificates in {dir} (--api-cert-dir)")]
     Certificates {
@@ -105,7 +99,7 @@ pub struct Running {
     listeners: Vec<Listeners>,
     shards: Shards,
     stopping: tokio::sync::watch::Sender<bool>,
-    api: Arc<ApiServer>,
+    api: Option<Arc<ApiServer>>,
     /// The last field, so that it is dropped after everything that uses the store.
     store: Store,
 }
@@ -124,9 +118,10 @@ impl Running {
     /// Waits until the Kubernetes API has its bootstrap objects, such as the `default` namespace. The leader creates
     /// them, so do not wait for this on other members.
     pub async fn bootstrapped(&self) {
-        let mut bootstrapped = self.api.bootstrapped();
-        // An error means that the API server has stopped.
-        let _ = bootstrapped.wait_for(|is_done| *is_done).await;
+        if let Some(api) = &self.api {
+            // An error means that the API server has stopped.
+            let _ = api.bootstrapped().wait_for(|is_done| *is_done).await;
+        }
     }
 
     /// Aborts all client connections, as a network failure would. Clients may reconnect.
@@ -136,12 +131,12 @@ impl Running {
 
     /// Returns the bound addresses of a listener.
     fn bound(&self, listener: usize) -> &[BoundAddress] {
-        self.listeners[listener].bound()
+        self.listeners.get(listener).map_or(&[], Listeners::bound)
     }
 
     /// Writes the buffered audit events of the Kubernetes API.
     pub(crate) fn flush_audit_log(&self) {
-        self.api.flush_audit_log();
+        self.api.iter().for_each(|api| api.flush_audit_log());
     }
 
     /// Returns the store.
@@ -166,7 +161,7 @@ impl Running {
         }
         self.store.clone().shutdown().await;
         self.shards.stop();
-        self.api.flush_audit_log();
+        self.api.iter().for_each(|api| api.flush_audit_log());
         drop(self.api);
         drop(self.store);
     }
@@ -182,16 +177,7 @@ const API: usize = 3;
 pub fn start(mut config: Config) -> Result<Running, StartError> {
     let files = rlimit::open_files()?;
     let tokens = TokenProvider::parse(&config.auth_token).map_err(ConfigError::Invalid)?;
-    let api_auth = apiserver::load_auth(config.api_auth.clone()).map_err(ConfigError::Invalid)?;
-    let encryption = config
-        .encryption_config
-        .as_deref()
-        .map(EncryptionConfig::load);
-    let encryption = encryption.transpose().map_err(|message| {
-        StartError::Encryption(format!(
-            "{message}. If that file is lost, copy it from another member or restore a backup"
-        ))
-    })?;
+    let api_files = kubernetes::load(&config).map_err(StartError::Kubernetes)?;
     // Bind first, so that a failure leaves nothing on disk. Clients that connect now wait until the node is ready.
     let sockets = [
         bind(&config.listen_client_urls)?,
@@ -259,24 +245,20 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     shards.handles()[0].spawn(restarting("certificate monitor", move || {
         certificates::monitor_expiry(tls_configs.clone())
     }));
-    let parts = apiserver::Parts {
-        auth: api_auth,
-        encryption: encryption.unwrap_or_default(),
+    let client_cas = bundles.clone();
+    let parts = NodeParts {
+        store: store.clone(),
         dialer: certificates::client_port_dialer(&config)?,
         port: api_port,
-        bundles: bundles.clone(),
+        client_ca: Box::new(move || client_cas.client()),
+        request_header_ca: bundles.request_header.clone(),
         warning,
     };
-    let api = Arc::new(apiserver::build(&store, &config, parts)?);
-    let has_objects =
-        !config.listen_api_urls.is_empty() || registry_guard::MARKER.is_set(&store.reader().view());
+    let api = kubernetes::start(&config, api_files, parts, &shards.handles()[0])
+        .map_err(StartError::Kubernetes)?;
+    let has_objects = api.is_some() || registry_guard::MARKER.is_set(&store.reader().view());
     if has_objects && !config.listen_client_urls.is_empty() {
         certificates::log_registry_guard(&config);
-    }
-    if !config.listen_api_urls.is_empty() {
-        // Load the schemas here rather than on a thread that serves connections.
-        holdfast_machinery::scheme::api_resource::Scheme::builtin();
-        shards.handles()[0].spawn(api.clone().run());
     }
     let http_only = Arc::new(HttpOnlyRouter(service.clone()));
     let monitor = Arc::new(MetricsRouter(endpoints));
@@ -293,31 +275,33 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
         let manager = Arc::new(Manager::new(config.clone(), store.clone(), state, on_write));
         let task = manager.clone();
         shards.handles()[0].spawn(restarting("cluster manager", move || task.clone().run()));
-        let kubernetes = (!config.listen_api_urls.is_empty()).then(|| api.clone());
-        serve_api.start(
+        let kubernetes = api.clone();
+        Some(serve_api.start(
             api_sockets,
             api_tls,
             Arc::new(ClusterApi {
                 manager,
                 kubernetes,
             }),
-        )?
-    } else {
+        )?)
+    } else if let Some(api) = api.clone() {
         if let Some(address) = api_address {
             let config = Arc::new(config.clone());
             shards.handles()[0].spawn(restarting("certificate renewal", move || {
                 certificates::renew_generated(config.clone(), address, bundles.clone())
             }));
         }
-        serve_api.start(api_sockets, api_tls, api.clone())?
+        Some(serve_api.start(api_sockets, api_tls, api)?)
+    } else {
+        None
     };
     // In index order: `CLIENTS`, `HTTP`, `METRICS`, `API`.
-    let listeners = vec![
+    let mut listeners = vec![
         serve.start(clients, client_tls.clone().or(fallback_tls), service)?,
         serve.start(http, client_tls.clone(), http_only)?,
         serve.start(monitoring, client_tls, monitor)?,
-        api_listeners,
     ];
+    listeners.extend(api_listeners);
     Ok(Running {
         listeners,
         shards,

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use holdfast_machinery::json::{Value, json};
 use holdfast_net::dialer::Dialer;
 use holdfast_proto::etcd::etcdserverpb::{Member, StatusResponse};
 use holdfast_store::Store;
 use holdfast_store::request::{LeaderView, PeerStatus};
+use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

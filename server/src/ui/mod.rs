@@ -1,30 +1,19 @@
-//! The web UI at `/`, and its data endpoints. It shows members, resources, changes and histories.
+//! The web UI: its page, and the view of the members. `kubernetes::ui` adds the views of objects, and serves it at `/`.
 //!
-//! Clients that prefer HTML, as browsers do, get the UI. Others get kube-apiserver's list of paths. The UI shows this
-//! member's local state, so it also works without a leader, when it is needed most. All paths below `/holdfast/` are
-//! read-only, and require the permission to list all objects.
+//! The UI shows this member's local state, so it also works without a leader, when it is needed most. All paths below
+//! `/holdfast/` are read-only.
 
-mod changes;
-mod counts;
-mod history;
 mod members;
-mod objects;
 
-use std::sync::Arc;
+use std::fmt::Display;
 
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use holdfast_apiserver::storage::Storage;
-use holdfast_apiserver::{UiHandler, UiRequest, bytes_response};
-use holdfast_machinery::auth::MASTERS_GROUP;
-use holdfast_machinery::json::{Text, Value};
-use holdfast_machinery::meta::status::Status;
-use holdfast_machinery::meta::time::timestamp;
 use holdfast_net::body::Body;
 use holdfast_net::dialer::Dialer;
 use holdfast_store::Store;
 use http::header::{ACCEPT, CONTENT_SECURITY_POLICY, HeaderName, VARY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
+
+use crate::response::uncached;
 
 const PAGE: &str = include_str!("page.html");
 const STYLE: &str = include_str!("page.css");
@@ -45,103 +34,58 @@ const SECURITY_HEADERS: [(HeaderName, &str); 3] = [
     ),
 ];
 
-/// The web UI, as an extension of the API server.
+/// The parts of the web UI that need only the store.
 pub(crate) struct Ui {
     store: Store,
-    storage: Arc<dyn Storage>,
     members_cache: members::MembersCache,
     /// Connects to the client ports of other members.
     dialer: Dialer,
 }
 
 impl Ui {
-    pub(crate) fn new(store: Store, storage: Arc<dyn Storage>, dialer: Dialer) -> Self {
+    pub(crate) fn new(store: Store, dialer: Dialer) -> Self {
         Self {
             store,
-            storage,
             members_cache: members::MembersCache::default(),
             dialer,
         }
     }
-}
 
-impl UiHandler for Ui {
-    fn serves_root(&self, headers: &HeaderMap) -> bool {
-        prefers_html(headers)
-    }
-
-    fn is_long_running(&self, name: &str) -> bool {
-        name == "changes"
-    }
-
-    fn forbidden_page(&self) -> Response<Body> {
-        forbidden_page()
-    }
-
-    fn serve<'a>(
-        &'a self,
-        request: UiRequest<'a>,
-    ) -> BoxFuture<'a, Result<Option<Response<Body>>, Status>> {
-        Box::pin(async move {
-            let query = request.query;
-            let resource_set = request.resource_set.borrow().clone();
-            let viewer = Viewer {
-                is_admin: request.user.is_in_group(MASTERS_GROUP),
-            };
-            Ok(Some(add_security_headers(match request.name {
-                "" => text("text/html; charset=utf-8", PAGE),
-                "page.css" => text("text/css; charset=utf-8", STYLE),
-                "page.js" => text("text/javascript; charset=utf-8", SCRIPT),
-                "changes" => self.changes(request.resource_set, query, viewer),
-                "members" => json(&self.members().await),
-                "counts" => json(&self.counts(&resource_set, query, viewer)?),
-                "objects" => json(&self.objects(&resource_set, query).await?),
-                "keys" => json(&self.etcd_keys(query, viewer)?),
-                "history" => json(&self.history(&resource_set, query, viewer).await?),
-                _ => return Ok(None),
-            })))
-        })
-    }
-}
-
-/// The user of the web UI.
-#[derive(Clone, Copy)]
-struct Viewer {
-    is_admin: bool,
-}
-
-impl Viewer {
-    /// Returns whether keys outside `/registry/` may be shown. RBAC does not cover them, and the user has no etcd role.
-    fn may_see_etcd_keys(self, store: &Store) -> bool {
-        self.is_admin && !store.reader().view().auth.is_enabled()
+    /// Serves `/holdfast/<name>`, if it is one of these parts. The caller has authorized the user.
+    pub(crate) async fn serve(&self, name: &str) -> Option<Response<Body>> {
+        Some(add_security_headers(match name {
+            "" => text("text/html; charset=utf-8", PAGE),
+            "page.css" => text("text/css; charset=utf-8", STYLE),
+            "page.js" => text("text/javascript; charset=utf-8", SCRIPT),
+            "members" => json(&self.members().await),
+            _ => return None,
+        }))
     }
 }
 
 /// Returns the page for a user who may not see the UI.
-fn forbidden_page() -> Response<Body> {
+pub(crate) fn forbidden_page() -> Response<Body> {
     let mut response = text("text/html; charset=utf-8", FORBIDDEN_PAGE);
     *response.status_mut() = StatusCode::FORBIDDEN;
     add_security_headers(response)
 }
 
 /// Returns whether HTML is the first media type that a client accepts.
-fn prefers_html(headers: &HeaderMap) -> bool {
+pub(crate) fn prefers_html(headers: &HeaderMap) -> bool {
     let text = headers.get(ACCEPT).and_then(|text| text.to_str().ok());
     let first = text.and_then(|text| text.split([',', ';']).next());
     first.is_some_and(|media| media.trim().eq_ignore_ascii_case("text/html"))
 }
 
 fn text(media: &'static str, text: &'static str) -> Response<Body> {
-    let media = HeaderValue::from_static(media);
-    bytes_response(StatusCode::OK, media, Bytes::from_static(text.as_bytes()))
+    uncached(StatusCode::OK, media, text)
 }
 
-fn json(value: &Value) -> Response<Body> {
-    let media = HeaderValue::from_static("application/json");
-    bytes_response(StatusCode::OK, media, value.to_string().into())
+pub(crate) fn json(value: &impl Display) -> Response<Body> {
+    uncached(StatusCode::OK, "application/json", value.to_string())
 }
 
-fn add_security_headers(mut response: Response<Body>) -> Response<Body> {
+pub(crate) fn add_security_headers(mut response: Response<Body>) -> Response<Body> {
     let headers = response.headers_mut();
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(CSP));
     headers.insert(VARY, HeaderValue::from_static("Accept"));
@@ -149,12 +93,6 @@ fn add_security_headers(mut response: Response<Body>) -> Response<Body> {
         headers.insert(name, HeaderValue::from_static(value));
     }
     response
-}
-
-/// Formats the time of a change, given in milliseconds since the Unix epoch. Returns `None` if it is unknown (0).
-fn time_of_change(time_ms: u64) -> Option<Text> {
-    let seconds = i64::try_from(time_ms / 1000).ok()?;
-    (seconds > 0).then(|| timestamp(seconds))
 }
 
 #[cfg(test)]

@@ -209,7 +209,14 @@ fn crates_do_not_depend_on_the_layers_that_they_must_not_know() {
             &["openraft", "rocksdb", "holdfast-state", "holdfast-proto"],
         ),
         ("holdfast-machinery", &["tokio", "holdfast-net"]),
-        ("holdfast-client", &["holdfast-state", "holdfast-net"]),
+        (
+            "holdfast-client",
+            &["openraft", "rocksdb", "holdfast-state", "holdfast-net"],
+        ),
+        (
+            "holdfast-server --no-default-features --features=rocksdb,mimalloc,cli",
+            KUBERNETES,
+        ),
     ] {
         let output = Command::new(env!("CARGO"))
             .args([
@@ -219,8 +226,8 @@ fn crates_do_not_depend_on_the_layers_that_they_must_not_know() {
                 "--edges=normal",
                 "--prefix=none",
                 "--package",
-                package,
             ])
+            .args(package.split(' '))
             .current_dir(root())
             .output()
             .unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use holdfast_machinery::meta::time::timestamp;
+use jiff::Timestamp;
 use serde::de::DeserializeOwned;
 
 use super::setup::join_command;
@@ -97,7 +97,14 @@ pub(super) fn token(command: &TokenCommand) -> Result {
                 .into_iter()
                 .filter(|(_, expires)| *expires > unix_time(SystemTime::now()));
             let rows: Vec<_> = valid
-                .map(|(id, expires)| vec![id, timestamp(expires).to_string()])
+                .map(|(id, expires)| {
+                    vec![
+                        id,
+                        Timestamp::from_second(expires)
+                            .unwrap_or(Timestamp::MAX)
+                            .to_string(),
+                    ]
+                })
                 .collect();
             print(&table(&[("ID", Align::Left), ("EXPIRES", Align::Left)], &rows).join("\n"))
         }

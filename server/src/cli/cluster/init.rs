@@ -6,6 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 
 use super::setup::{MemberArgs, NewMember, Settings, join_command};
 use super::{Result, print};
+use crate::config::HAS_KUBERNETES;
 use crate::managed::state::ClusterState;
 use crate::pki::authority::{hex, random};
 
@@ -35,14 +36,15 @@ pub(super) fn run(args: &InitArgs) -> Result {
     if !args.tls_san.is_empty() {
         settings.insert("tls-san".to_owned(), args.tls_san.join(","));
     }
-    let settings = first_member_settings(&member, settings, !args.no_kubernetes);
+    let has_api = HAS_KUBERNETES && !args.no_kubernetes;
+    let settings = first_member_settings(&member, settings, has_api);
     let encryption = format!(
         "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n- resources: [secrets]\n  \
          providers:\n  - secretbox:\n      keys:\n      - name: key1\n        secret: {}\n",
         BASE64_STANDARD.encode(random::<32>())
     );
     let state = ClusterState::generate(SystemTime::now())?;
-    let encryption = Some(encryption.as_str()).filter(|_| !args.no_kubernetes);
+    let encryption = Some(encryption.as_str()).filter(|_| has_api);
     member.begin()?;
     create(&args.member, &member, &settings, state, encryption)
 }

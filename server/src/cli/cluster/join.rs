@@ -7,7 +7,7 @@ use holdfast_net::url::parse_host_port;
 
 use super::setup::MemberArgs;
 use super::{Result, block_on, note};
-use crate::config::Config;
+use crate::config::{Config, HAS_KUBERNETES};
 use crate::managed::client::Client;
 use crate::managed::files;
 use crate::managed::protocol::{Failure, Joined, Request};
@@ -79,6 +79,7 @@ pub(super) fn run(args: &JoinArgs) -> Result {
         name: member.name.clone(),
         peer_url: member.peer_url(),
         replace: args.replace.clone(),
+        lacks_kubernetes: !HAS_KUBERNETES,
     };
     let joined = block_on(async {
         Ok(join(url, &token, &request)

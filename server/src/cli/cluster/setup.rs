@@ -9,8 +9,6 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use holdfast_apiserver::storage::encryption::EncryptionConfig;
-
 use super::{Result, block_on, note, print};
 use crate::config::Config;
 use crate::config::layout::{Layout, SYSTEM_CLIENT_DIR, SYSTEM_DATA_DIR};
@@ -327,7 +325,7 @@ impl NewMember<'_> {
                 write_if_changed(&layout.encryption_file(), encryption)?;
             }
             if let Some(path) = &config.encryption_config {
-                EncryptionConfig::load(path)?;
+                crate::kubernetes::check_encryption_config(path)?;
             }
             let entries = settings
                 .iter()

@@ -32,7 +32,7 @@ impl Topology {
             nodes: args.nodes.unwrap_or(3),
             base_port: args.base_port.unwrap_or(2379),
             tls: args.tls.unwrap_or(false),
-            etcd_only: args.etcd_only.unwrap_or(false),
+            etcd_only: args.etcd_only.unwrap_or(!crate::config::HAS_KUBERNETES),
         }
     }
 

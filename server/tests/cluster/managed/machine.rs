@@ -12,6 +12,7 @@ pub(super) const PASSPHRASE: &str = "correct horse";
 pub(super) struct Machine {
     pub(super) name: &'static str,
     pub(super) address: &'static str,
+    pub(super) program: PathBuf,
     pub(super) dir: TempDir,
     /// The ports for the API, for clients and for peers.
     pub(super) ports: [u16; 3],
@@ -44,6 +45,7 @@ impl Machine {
         Self {
             name,
             address: "127.0.0.1",
+            program: holdfast(),
             dir: tempfile::tempdir().unwrap(),
             ports: [free_port(), free_port(), free_port()],
             process: None,
@@ -59,7 +61,7 @@ impl Machine {
     }
 
     pub(super) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(holdfast());
+        let mut command = Command::new(&self.program);
         command
             .args(arguments.split_whitespace())
             .arg("--data-dir")

@@ -2,6 +2,7 @@
 
 mod machine;
 mod service_user;
+mod without_kubernetes;
 
 use std::fs;
 use std::path::Path;
