@@ -49,7 +49,7 @@
 //! # Dependencies
 //!
 //! Only `bytes`, `serde`, tokio's `AsyncWrite` and the `Stream` trait appear in the public API, and `kube` with its
-//! feature.
+//! feature. The error types come from `holdfast-api`, which `holdfast-store` shares.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod auth;

@@ -1,4 +1,4 @@
-//! Lets writes that exceed the quota wait for the task that reclaims the space of history (`raft::reclaim`).
+//! Lets writes that exceed the quota wait for the task that reclaims the space of history (`node::compaction`).
 
 use tokio::sync::watch;
 
