@@ -70,13 +70,14 @@ impl Forwarder {
         if stream == Some(id) {
             let (sender, mut requests) = mpsc::unbounded_channel();
             let requests = stream::poll_fn(move |context| requests.poll_recv(context));
-            let opening = self
-                .transport
-                .peer_client(leader, "forward")
-                .forward(Box::pin(requests));
-            self.receiver
-                .runtime
-                .spawn(self.receiver.clone().run(leader, id, opening));
+            let link = self.transport.peer_client(leader, "forward");
+            let opening = link.forward(Box::pin(requests));
+            let receiving = self.receiver.clone().run(leader, id, opening);
+            self.receiver.runtime.spawn(async move {
+                receiving.await;
+                // Dropping the link closes its connection.
+                drop(link);
+            });
             self.requests = Some(sender);
         }
         let count = commands.len() as u64;
