@@ -4,6 +4,7 @@
 //! watch hub, in that order.
 
 use std::io;
+use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -311,8 +312,10 @@ impl ApplyWorker {
     fn run(&mut self, job: ApplyJob) {
         match job {
             ApplyJob::Apply { entries, done } => {
+                // After a panic, Raft must not fail before the supervisor has recorded the cause.
+                let done = ManuallyDrop::new(done);
                 let result = self.apply(&entries);
-                self.complete(done, result);
+                self.complete(ManuallyDrop::into_inner(done), result);
             }
             ApplyJob::Flush { meta_sender, done } => {
                 let result = self
