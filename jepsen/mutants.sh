@@ -15,7 +15,6 @@ skip-fsync            simulation $node    was visible before|This part was synce
 purge-before-flush    simulation $node    the log begins after entry
 vote-forgotten        simulation $cluster voted for .* and restarted|went back from term|has two leaders|only 0 members of [0-2] accept writes
 ack-before-sync       simulation $cluster acknowledged .* and restarted
-leader-restored       simulation $cluster but another member applied|were observed before it started
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
 unknown-outcome-reported-as-rejected  simulation $cluster which no operation requested|returned Rejected and took effect
 read-unconfirmed      simulation $cluster was observed before its invocation

@@ -187,7 +187,7 @@ impl<T: OptionalSend> MpscReceiver<T> for SimReceiver<T> {
 impl<T: OptionalSend> MpscWeakSender<SimMpsc, T> for SimWeakSender<T> {
     fn upgrade(&self) -> Option<SimSender<T>> {
         let mut queue = self.0.lock();
-        if queue.senders == 0 || queue.is_receiver_gone {
+        if queue.senders == 0 {
             return None;
         }
         queue.senders += 1;

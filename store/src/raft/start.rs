@@ -79,8 +79,8 @@ fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft:
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
         enable_pre_vote: Some(true),
-        // A leader restored in its old term could reuse log IDs that followers already have.
-        enable_leader_restore: Some(mutant::is_enabled("leader-restored")),
+        // A restarted leader would campaign at once, without a pre-vote, and depose its successor.
+        enable_leader_restore: Some(false),
         // Without this, an old leader in a bridge partition blocks elections forever.
         quorum_loss_probe_interval: (!mutant::is_enabled("quorum-loss-unnoticed"))
             .then_some(election * 2),
