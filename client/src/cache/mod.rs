@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::Stream;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 pub use self::index::Index;
 use crate::client::Client;
@@ -270,16 +270,22 @@ impl<T> Cache<T> {
     pub async fn at(&self, revision: Revision) -> Result<Arc<View<T>>, Error> {
         let mut state = self.shared.state.subscribe();
         let catch_up = async {
+            let (mut next_request, mut delay) = (Instant::now(), Duration::from_millis(1));
             loop {
                 match &*state.borrow_and_update() {
                     (reached, _) if *reached >= Some(revision) => return Ok(self.view()),
                     (_, Some(error)) => return Err(error.clone()),
                     _ => {}
                 }
-                self.shared.progress_wanted.notify_one();
+                // A member that lags responds at once, with a revision that is still too low.
+                if next_request <= Instant::now() {
+                    self.shared.progress_wanted.notify_one();
+                    next_request = Instant::now() + delay;
+                    delay = PROGRESS_REQUEST_INTERVAL.min(delay * 4);
+                }
                 tokio::select! {
                     _ = state.changed() => {}
-                    () = sleep(PROGRESS_REQUEST_INTERVAL) => {}
+                    () = sleep_until(next_request) => {}
                 }
             }
         };

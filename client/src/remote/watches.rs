@@ -118,10 +118,10 @@ impl Remote {
     /// Returns the current stream, or opens one on the next member.
     fn watch_stream(&self) -> Arc<Stream> {
         let mut current = lock(&self.watches.0);
-        if let Some(stream) = current
-            .upgrade()
-            .filter(|stream| !lock(&stream.routes).is_retired)
-        {
+        let is_usable = |stream: &Arc<Stream>| {
+            stream.token == self.session.token() && lock(&stream.routes).accepts_watchers()
+        };
+        if let Some(stream) = current.upgrade().filter(is_usable) {
             return stream;
         }
         let member = self.members.next(Instant::now()).clone();
@@ -251,6 +251,12 @@ impl Routes {
         });
     }
 
+    /// A new watcher would have to wait for as many progress notifications as the server has ignored requests.
+    fn accepts_watchers(&self) -> bool {
+        !self.is_retired
+            && self.progress_requests <= self.progress_responses + MAX_PROGRESS_REQUESTS
+    }
+
     fn create(&mut self, request: WatchCreateRequest) -> u64 {
         self.last_key += 1;
         let route = Route {
@@ -342,7 +348,9 @@ impl Routes {
             if response.canceled {
                 route.end(cancel_error(response));
                 self.keys.remove(&id);
-            } else if route.queued_bytes >= MAX_QUEUED_BYTES {
+                // etcd keeps a compacted watcher until then, and meanwhile sends no progress notification to any other.
+                self.cancel(id);
+            } else if route.is_full() {
                 route.end(WatchError::Failed(Error::new(
                     ErrorKind::Unavailable,
                     "the consumer fell behind",
@@ -379,6 +387,12 @@ impl Routes {
 }
 
 impl Route {
+    /// The first batch does not count: it may repeat a delivered revision, and the watch must get past that.
+    fn is_full(&self) -> bool {
+        let first = self.queue.front().map_or(0, |(_, bytes)| *bytes);
+        self.queued_bytes - first >= MAX_QUEUED_BYTES
+    }
+
     fn wake(&mut self) {
         self.waker.take().into_iter().for_each(Waker::wake);
     }

@@ -175,7 +175,47 @@ async fn caches_are_fresh_while_others_are_created(client: Client) {
     join_all((0..8).map(follow)).await;
 }
 
+async fn a_compacted_watch_stalls_no_cache(client: Client) {
+    let cache = client.cache::<u32>("a/").await.unwrap();
+    cache
+        .at(client.put("other", "").await.unwrap())
+        .await
+        .unwrap();
+    client
+        .compact(client.put("other", "").await.unwrap())
+        .await
+        .unwrap();
+    let options = WatchOptions::new().start_revision(Revision::FIRST);
+    let mut compacted = client.watch_with("other", options).await.unwrap();
+    assert!(matches!(
+        compacted.recv().await.unwrap(),
+        Update::State { .. }
+    ));
+    cache
+        .at(client.put("other", "").await.unwrap())
+        .await
+        .unwrap();
+}
+
+/// A watcher starts with the last revision that was delivered, which here is larger than its queue.
+async fn a_watch_starts_after_a_huge_revision(client: Client) {
+    let value = holdfast_testkit::noise(1 << 20);
+    for index in 0..6 {
+        client
+            .put(format!("a/{index}"), value.clone())
+            .await
+            .unwrap();
+    }
+    client.delete(Keys::prefix("a/")).await.unwrap();
+    let watch = client.watch_with(Keys::prefix("a/"), WatchOptions::new().prev_kv());
+    let mut watch = watch.await.unwrap();
+    let next = client.put("a/next", "").await.unwrap();
+    assert_eq!(revisions(&events(&mut watch, 1).await), [next]);
+}
+
 on_each_backend!(
+    a_compacted_watch_stalls_no_cache,
+    a_watch_starts_after_a_huge_revision,
     a_watch_delivers_the_changes_after_the_call,
     a_watch_replays_history_until_it_is_compacted,
     a_watch_of_an_empty_range_is_rejected,

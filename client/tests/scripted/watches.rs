@@ -398,17 +398,17 @@ async fn a_slow_consumer_is_cancelled_on_the_shared_stream_and_resumed() {
         matches!(end.request().await, RequestUnion::CancelRequest(cancel) if cancel.watch_id == 4)
     );
 
-    // It has kept 4 MiB.
-    for revision in 11..15 {
+    // It has kept one batch and 4 MiB.
+    for revision in 11..16 {
         assert_eq!(changes(&mut slow).await, [revision]);
     }
     let (create, ()) = tokio::join!(
         accept_on(&mut slow, &mut end, 4),
-        confirm(&mut server, 40, "a/1", 14)
+        confirm(&mut server, 40, "a/1", 15)
     );
-    assert_eq!(create.start_revision, 14);
-    end.send(for_slow(15)).await;
-    assert_eq!(changes(&mut slow).await, [15]);
+    assert_eq!(create.start_revision, 15);
+    end.send(for_slow(16)).await;
+    assert_eq!(changes(&mut slow).await, [16]);
     assert!(server.is_idle(), "there is no second stream");
 }
 
