@@ -23,7 +23,7 @@ use holdfast_proto::etcd::etcdserverpb::{Member, RangeRequest, ResponseHeader};
 use holdfast_state::{Reader, StateEngine, View};
 use tokio::sync::watch;
 
-use self::embedded::Watchers;
+use self::embedded::Slots;
 pub use self::requests::{Read, RequestContext, Timings};
 use self::shutdown::Queues;
 use self::start::{Builder, Owner};
@@ -79,7 +79,8 @@ struct Inner {
     transfer: Transfer,
     corruption_checker: Arc<CorruptionChecker>,
     is_cut_off: watch::Sender<bool>,
-    watchers: Watchers,
+    /// The requests and watchers of embedded clients.
+    slots: Slots,
     runtime: Runtime,
     /// Kept alive for the handshaker, which needs it until the node has stopped.
     _inbound: Arc<Inbound>,

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use holdfast_client::ListOptions;
 use holdfast_store::{ErrorKind, Store};
 use holdfast_testkit::eventually_async;
@@ -82,8 +83,10 @@ async fn a_directory_in_use_is_rejected() {
     assert_eq!(kind(builder.clone().start().await), ErrorKind::Io);
     client(&store).put("a", "1").await.unwrap();
 
-    // Shutdown releases the directory although a client still exists.
+    // Shutdown releases the directory although a client still exists, with a request that nobody polls.
     let (old, stopped) = (client(&store), store.stopped());
+    let mut abandoned = Box::pin(old.put("b", "1"));
+    let _ = (&mut abandoned).now_or_never();
     store.shutdown().await;
     let restarted = builder.start().await.unwrap();
     assert_eq!(value(&restarted, "a").await.unwrap(), "1");

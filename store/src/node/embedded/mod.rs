@@ -1,13 +1,16 @@
 //! The backend of a client in the same process. It has all permissions.
 
 mod errors;
+mod slots;
 mod watch;
 
+use std::future::poll_fn;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use holdfast_api::{
-    Backend, BoxFuture, Error, ErrorKind, Request, Response, WatchError, Watcher, error_chain,
+    Backend, BoxFuture, Error, ErrorKind, Outcome, Request, Response, WatchError, Watcher,
+    error_chain,
 };
 use holdfast_proto::command::command::Op;
 use holdfast_proto::etcd::etcdserverpb as pb;
@@ -16,7 +19,7 @@ use holdfast_state::{CommandResponse, Reader, Record, RequestError, StoreError, 
 
 use self::errors::transfer_error;
 pub(super) use self::errors::{defragment_error, membership_error, read_error, write_error};
-pub(super) use self::watch::Watchers;
+pub(super) use self::slots::Slots;
 use super::shutdown::STOPPED_MESSAGE;
 use super::{Inner, Read, Store};
 use crate::types::{KeepAliveResult, NodeError};
@@ -61,7 +64,19 @@ impl Embedded {
 
 impl Backend for Embedded {
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
-        Box::pin(async { execute(&self.store()?, request).await })
+        Box::pin(async {
+            let slot = {
+                let store = self.store()?;
+                let node = store.inner.clone();
+                let call = Box::pin(async move { execute(&store, request).await });
+                node.slots.insert(call).ok_or_else(stopped)?
+            };
+            let response =
+                poll_fn(|context| slot.poll(context, |call, context| call.as_mut().poll(context)));
+            response
+                .await
+                .unwrap_or_else(|| Err(stopped().with_outcome(Outcome::Unknown)))
+        })
     }
 
     fn watch(

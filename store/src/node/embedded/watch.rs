@@ -1,40 +1,19 @@
 //! The watchers of an embedded client.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use holdfast_api::{Batch, BoxFuture, Error, ErrorKind, WatchError, Watcher};
 use holdfast_proto::etcd::etcdserverpb::WatchCreateRequest;
 use holdfast_proto::etcd::etcdserverpb::watch_create_request::FilterType;
-use parking_lot::Mutex;
 
+use super::slots::Slot;
 use super::stopped;
 use crate::node::Store;
 use crate::watch::{Create, KeyRange, LocalWatcher, WatchUpdate};
 
-/// A watcher, or `None` once the store has shut down.
-type Slot = Mutex<Option<LocalWatcher>>;
-
-/// All watchers of embedded clients. They are taken away at shutdown, so that none keeps the database open.
-pub(in crate::node) struct Watchers(Mutex<Option<Vec<Weak<Slot>>>>);
-
-impl Default for Watchers {
-    fn default() -> Self {
-        Self(Mutex::new(Some(Vec::new())))
-    }
-}
-
-impl Watchers {
-    pub(in crate::node) fn close(&self) {
-        let slots = self.0.lock().take();
-        for slot in slots.iter().flatten().filter_map(Weak::upgrade) {
-            *slot.lock() = None;
-        }
-    }
-}
-
 struct EmbeddedWatcher {
-    slot: Arc<Slot>,
+    slot: Arc<Slot<LocalWatcher>>,
     /// Resolves when the member stops. A failed hub does not end its streams.
     stopped: BoxFuture<'static, Error>,
 }
@@ -59,13 +38,11 @@ pub(super) fn create(
             .any(|filter| filter == FilterType::Nodelete),
         ..Create::new(Some(range), request.start_revision)
     };
-    let mut slots = store.inner.watchers.0.lock();
-    let slots = slots.as_mut().ok_or_else(stopped)?;
-    if slots.len() == slots.capacity() {
-        slots.retain(|slot| slot.strong_count() > 0);
-    }
-    let slot = Arc::new(Mutex::new(Some(LocalWatcher::new(store.hub(), create))));
-    slots.push(Arc::downgrade(&slot));
+    let slot = store
+        .inner
+        .slots
+        .insert(LocalWatcher::new(store.hub(), create))
+        .ok_or_else(stopped)?;
     Ok(Box::new(EmbeddedWatcher {
         slot,
         stopped: Box::pin(store.stopped()),
@@ -74,35 +51,28 @@ pub(super) fn create(
 
 impl Watcher for EmbeddedWatcher {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Batch, WatchError>> {
-        let update = self
-            .slot
-            .lock()
-            .as_mut()
-            .map(|watcher| watcher.poll_next(context));
+        let update = self.slot.poll(context, LocalWatcher::poll_next);
         Poll::Ready(match update {
-            Some(Poll::Ready(Ok(WatchUpdate::Events {
+            Poll::Ready(Some(Ok(WatchUpdate::Events {
                 revision, events, ..
             }))) => Ok(Batch { revision, events }),
-            Some(Poll::Ready(Ok(WatchUpdate::Progress(revision)))) => Ok(Batch {
+            Poll::Ready(Some(Ok(WatchUpdate::Progress(revision)))) => Ok(Batch {
                 revision,
                 events: Vec::new(),
             }),
-            Some(Poll::Ready(Ok(WatchUpdate::Compacted(revision)))) => {
+            Poll::Ready(Some(Ok(WatchUpdate::Compacted(revision)))) => {
                 Err(WatchError::Compacted(revision))
             }
-            Some(Poll::Ready(Ok(WatchUpdate::Ended) | Err(_))) => Err(WatchError::Failed(
+            Poll::Ready(Some(Ok(WatchUpdate::Ended) | Err(_))) => Err(WatchError::Failed(
                 Error::new(ErrorKind::Unavailable, "the store has ended the watch"),
             )),
-            Some(Poll::Pending) | None => Err(WatchError::Failed(ready!(
+            Poll::Pending | Poll::Ready(None) => Err(WatchError::Failed(ready!(
                 self.stopped.as_mut().poll(context)
             ))),
         })
     }
 
     fn request_progress(&self) {
-        self.slot
-            .lock()
-            .iter()
-            .for_each(LocalWatcher::request_progress);
+        self.slot.inspect(LocalWatcher::request_progress);
     }
 }

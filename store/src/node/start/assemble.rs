@@ -436,7 +436,7 @@ pub(super) async fn start<R: AsyncRuntime>(
         inner: Arc::new(Inner {
             config,
             own,
-            watchers: Default::default(),
+            slots: Default::default(),
             cluster_id,
             queues,
             reader,

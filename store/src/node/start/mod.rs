@@ -237,7 +237,7 @@ impl Owner {
         if let Some(node) = node {
             // The metrics callbacks hold the node, and the node holds the metrics: break the cycle.
             node.metrics.clear_refreshers();
-            node.watchers.close();
+            node.slots.close();
         }
     }
 }
