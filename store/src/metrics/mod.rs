@@ -22,137 +22,119 @@ pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 type Refresh = dyn Fn(&Metrics) + Send + Sync;
 
-/// All metrics of one node, in their own registry.
-pub struct Metrics {
-    registry: Registry,
-    process: process::Process,
-    refresh: Mutex<Vec<Box<Refresh>>>,
+/// Declares [`Metrics`]. Each row is a field, and the call of [`Registrar`] that creates it. Its help text is its documentation.
+macro_rules! metrics {
+    ($($field:ident: $type:ty = $create:ident($name:literal, $help:literal $(, $more:expr)*);)*) => {
+        /// All metrics of one node, in their own registry.
+        pub struct Metrics {
+            registry: Registry,
+            process: process::Process,
+            refresh: Mutex<Vec<Box<Refresh>>>,
+            /// Operations that did not go through the log. A scrape adds them to the counters of operations.
+            pub reads: Mutex<OperationCounts>,
+            $(#[doc = $help] pub $field: $type,)*
+        }
 
-    /// The WAL fsync latency.
-    pub wal_fsync: Histogram,
-    /// The latency of writing an applied batch to the engine.
-    pub backend_commit: Histogram,
+        fn register(registry: Registry) -> Metrics {
+            let new = Registrar(&registry);
+            Metrics {
+                process: process::Process::new(&new),
+                refresh: Mutex::default(),
+                reads: Mutex::default(),
+                $($field: new.$create($name, $help $(, $more)*),)*
+                registry,
+            }
+        }
+    };
+}
 
-    /// 1 if a leader is known.
-    pub has_leader: IntGauge,
-    /// 1 if this member is the leader.
-    pub is_leader: IntGauge,
-    /// 1 if this member is a learner.
-    pub is_learner: IntGauge,
-    /// The number of leader changes seen.
-    pub leader_changes: IntCounter,
-    /// The newest committed log index.
-    pub proposals_committed: IntGauge,
-    /// The newest applied log index.
-    pub proposals_applied: IntGauge,
-    /// Pending proposals.
-    pub proposals_pending: IntGauge,
-    /// Proposals that failed or whose outcome is unknown.
-    pub proposals_failed: IntCounter,
-    /// The backend quota.
-    pub quota_bytes: IntGauge,
-    /// Health checks that passed.
-    pub health_success: IntCounter,
-    /// Health checks that failed.
-    pub health_failures: IntCounter,
-    /// The last outcome of each check, by type and name.
-    pub health_check: IntGaugeVec,
-    /// The outcomes of each check, by type, name and status.
-    pub health_checks: IntCounterVec,
+metrics! {
+    wal_fsync: Histogram = histogram("etcd_disk_wal_fsync_duration_seconds", "The latency distributions of fsync called by WAL.");
+    backend_commit: Histogram = histogram("etcd_disk_backend_commit_duration_seconds",
+        "The latency distributions of commit called by backend.");
 
-    /// Active alarms, by member and type.
-    pub alarms: IntGaugeVec,
-    /// Defragmentations in progress.
-    pub defrag_inflight: IntGauge,
-    /// The duration of defragmentations.
-    pub defrag_duration: Histogram,
-    /// Free disk space, by volume.
-    pub disk_free: IntGaugeVec,
-    /// The free space required for writes to be accepted, by volume.
-    pub disk_needed: IntGaugeVec,
+    has_leader: IntGauge = gauge("etcd_server_has_leader", "Whether a leader exists. 1 is existence.");
+    is_leader: IntGauge = gauge("etcd_server_is_leader", "Whether this member is the leader. 1 if it is.");
+    is_learner: IntGauge = gauge("etcd_server_is_learner", "Whether this member is a learner. 1 if it is.");
+    leader_changes: IntCounter = counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.");
+    proposals_committed: IntGauge = gauge("etcd_server_proposals_committed_total", "The newest committed index.");
+    proposals_applied: IntGauge = gauge("etcd_server_proposals_applied_total", "The newest applied index.");
+    proposals_pending: IntGauge = gauge("etcd_server_proposals_pending", "The current number of pending proposals.");
+    proposals_failed: IntCounter = counter("etcd_server_proposals_failed_total", "The total number of failed proposals.");
+    quota_bytes: IntGauge = gauge("etcd_server_quota_backend_bytes", "The configured size limit of the database.");
+    health_success: IntCounter = counter("etcd_server_health_success", "Health checks that passed.");
+    health_failures: IntCounter = counter("etcd_server_health_failures", "Health checks that failed.");
+    health_check: IntGaugeVec = gauges("etcd_server_healthcheck",
+        "Whether a health check passed the last time.", &["type", "name"]);
+    health_checks: IntCounterVec = counters("etcd_server_healthchecks_total",
+        "Health checks, by their result.", &["type", "name", "status"]);
 
-    /// The size of the database.
-    pub db_size: IntGauge,
-    /// The size of the live data in the database.
-    pub db_size_in_use: IntGauge,
-    /// Live keys.
-    pub keys: IntGauge,
-    /// The newest revision.
-    pub current_revision: IntGauge,
-    /// The oldest revision that can be read.
-    pub compact_revision: IntGauge,
-    /// Versions that compaction has removed from this member's disk.
-    pub compaction_keys: IntCounter,
-    /// When the last GC run finished, as a Unix timestamp.
-    pub compaction_last: IntGauge,
-    /// The duration of GC steps.
-    pub compaction_pause: Histogram,
-    /// The duration of GC runs.
-    pub compaction_total: Histogram,
-    /// The revision before which superseded versions may be dropped.
-    pub compaction_horizon: IntGauge,
-    /// The revision before which everything is removed.
-    pub compaction_collected: IntGauge,
+    alarms: IntGaugeVec = gauges("etcd_debugging_server_alarms",
+        "1 for each active alarm, by member and type.", &["server_id", "alarm_type"]);
+    defrag_inflight: IntGauge = gauge("etcd_disk_defrag_inflight", "1 while the database is being defragmented.");
+    defrag_duration: Histogram = histogram("etcd_disk_backend_defrag_duration_seconds",
+        "The latency distribution of defragmentations.");
+    disk_free: IntGaugeVec = gauges("holdfast_disk_free_bytes", "Free disk space in bytes, by volume.", &["volume"]);
+    disk_needed: IntGaugeVec = gauges("holdfast_disk_needed_bytes",
+        "Free disk space in bytes that is required for writes to be accepted, by volume.", &["volume"]);
 
-    /// Puts executed.
-    pub puts: IntCounter,
-    /// Ranges executed.
-    pub ranges: IntCounter,
-    /// Range deletes executed.
-    pub deletes: IntCounter,
-    /// Transactions with more than one operation executed.
-    pub txns: IntCounter,
-    /// Operations that did not go through the log. A scrape adds them to the counters above.
-    pub reads: Mutex<OperationCounts>,
+    db_size: IntGauge = gauge("etcd_mvcc_db_total_size_in_bytes", "The size of the database in bytes.");
+    db_size_in_use: IntGauge = gauge("etcd_mvcc_db_total_size_in_use_in_bytes",
+        "The size of the live data in the database in bytes.");
+    keys: IntGauge = gauge("etcd_debugging_mvcc_keys_total", "Live keys.");
+    current_revision: IntGauge = gauge("etcd_debugging_mvcc_current_revision", "The newest revision.");
+    compact_revision: IntGauge = gauge("etcd_debugging_mvcc_compact_revision", "The oldest readable revision.");
+    compaction_keys: IntCounter = counter("etcd_debugging_mvcc_db_compaction_keys_total",
+        "Versions that compaction has removed.");
+    compaction_last: IntGauge = gauge("etcd_debugging_mvcc_db_compaction_last", "The Unix time of the last database compaction.");
+    compaction_pause: Histogram = histogram_with_buckets("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
+        "The duration of compaction steps in milliseconds.", exponential(1.0, 12));
+    compaction_total: Histogram = histogram_with_buckets("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
+        "The duration of compactions in milliseconds.", exponential(100.0, 14));
+    compaction_horizon: IntGauge = gauge("holdfast_compaction_horizon",
+        "Superseded versions before this revision may be dropped: they are durably compacted and have no readers.");
+    compaction_collected: IntGauge = gauge("holdfast_compaction_swept",
+        "Compacted versions before this revision have been removed.");
 
-    /// Leases granted.
-    pub leases_granted: IntCounter,
-    /// Leases revoked or expired.
-    pub leases_revoked: IntCounter,
-    /// Leases renewed by this member as leader.
-    pub leases_renewed: IntCounter,
-    /// Leases expired by this member as leader.
-    pub leases_expired: IntCounter,
-    /// Scans of a long lock or election queue, which run outside the connection threads.
-    pub lock_queue_scans: IntCounter,
+    puts: IntCounter = counter("etcd_mvcc_put_total", "Puts executed by this member.");
+    ranges: IntCounter = counter("etcd_mvcc_range_total", "Ranges executed by this member.");
+    deletes: IntCounter = counter("etcd_mvcc_delete_total", "Range deletes executed by this member.");
+    txns: IntCounter = counter("etcd_mvcc_txn_total", "Transactions of more than one operation executed by this member.");
 
-    /// Open watch streams.
-    pub watch_streams: IntGauge,
-    /// Watchers of all streams.
-    pub watchers: IntGauge,
-    /// Unsynced and blocked watchers.
-    pub slow_watchers: IntGauge,
-    /// Events queued for watchers.
-    pub events: IntCounter,
+    leases_granted: IntCounter = counter("etcd_debugging_lease_granted_total", "Leases granted since this member started.");
+    leases_revoked: IntCounter = counter("etcd_debugging_lease_revoked_total",
+        "Leases that ended since this member started, because they were revoked or expired.");
+    leases_renewed: IntCounter = counter("etcd_debugging_lease_renewed_total", "Leases renewed by this member as leader.");
+    leases_expired: IntCounter = counter("etcd_debugging_server_lease_expired_total", "Leases expired by this member as leader.");
+    lock_queue_scans: IntCounter = counter("holdfast_lock_queue_scans_total",
+        "Scans of a long lock or election queue, which run outside the connection threads.");
 
-    /// Bytes that the scrub has read.
-    pub scrub_bytes: IntCounter,
-    /// Completed scrub passes.
-    pub scrub_passes: IntCounter,
-    /// When the last scrub pass finished, as a Unix timestamp.
-    pub scrub_last_pass: IntGauge,
+    watch_streams: IntGauge = gauge("etcd_debugging_mvcc_watch_stream_total", "Open watch streams.");
+    watchers: IntGauge = gauge("etcd_debugging_mvcc_watcher_total", "Watchers of all streams.");
+    slow_watchers: IntGauge = gauge("etcd_debugging_mvcc_slow_watcher_total", "Unsynced slow watchers.");
+    events: IntCounter = counter("etcd_debugging_mvcc_events_total", "Events queued for watchers.");
 
-    /// Sends to peers that failed, by peer.
-    pub peer_sent_failures: IntCounterVec,
-    /// Round trips to peers, by peer.
-    pub peer_round_trip: HistogramVec,
-    /// Bytes of requests to peers, by peer.
-    pub peer_sent_bytes: IntCounterVec,
-    /// Bytes of requests from peers, by peer.
-    pub peer_received_bytes: IntCounterVec,
+    scrub_bytes: IntCounter = counter("holdfast_scrub_bytes_total", "Bytes verified by the background scrub.");
+    scrub_passes: IntCounter = counter("holdfast_scrub_passes_total", "Completed passes of the background scrub.");
+    scrub_last_pass: IntGauge = gauge("holdfast_scrub_last_pass_timestamp_seconds",
+        "The Unix time at which the last scrub pass finished.");
 
-    /// The expiry of the certificates in use, as a Unix timestamp, by file.
-    pub certificates: IntGaugeVec,
+    peer_sent_failures: IntCounterVec = counters("etcd_network_peer_sent_failures_total",
+        "Sends to a peer that failed.", &["To"]);
+    peer_round_trip: HistogramVec = histograms("etcd_network_peer_round_trip_time_seconds",
+        "Round trips to a peer.", &["To"], exponential(0.0001, 16));
+    peer_sent_bytes: IntCounterVec = counters("etcd_network_peer_sent_bytes_total", "Bytes of requests to a peer.", &["To"]);
+    peer_received_bytes: IntCounterVec = counters("etcd_network_peer_received_bytes_total",
+        "Bytes of requests from a peer.", &["From"]);
 
-    /// Views retained for paginated lists.
-    pub list_views: IntGauge,
+    certificates: IntGaugeVec = gauges("holdfast_certificate_expiry_timestamp_seconds",
+        "The Unix time at which the certificates in use expire, by file.", &["file"]);
 
-    /// Memory use, by component.
-    pub memory: IntGaugeVec,
-    /// Memory budgets, by component.
-    pub memory_budget: IntGaugeVec,
-    /// Other state engine statistics, by name.
-    pub engine: IntGaugeVec,
+    list_views: IntGauge = gauge("holdfast_list_views", "Views retained for paginated lists.");
+
+    memory: IntGaugeVec = gauges("holdfast_memory_bytes", "Memory use in bytes, by component.", &["part"]);
+    memory_budget: IntGaugeVec = gauges("holdfast_memory_budget_bytes", "Memory budget in bytes, by component.", &["part"]);
+    engine: IntGaugeVec = gauges("holdfast_engine", "State engine statistics, by name.", &["figure"]);
 }
 
 impl Default for Metrics {
@@ -184,239 +166,7 @@ impl Metrics {
             "version",
             HOLDFAST_VERSION,
         );
-        let health = "Whether a health check passed the last time.";
-        let healths = "Health checks, by their result.";
-        Self {
-            process: process::Process::new(&new),
-            refresh: Mutex::default(),
-            wal_fsync: new.histogram(
-                "etcd_disk_wal_fsync_duration_seconds",
-                "The latency distributions of fsync called by WAL.",
-            ),
-            backend_commit: new.histogram(
-                "etcd_disk_backend_commit_duration_seconds",
-                "The latency distributions of commit called by backend.",
-            ),
-            has_leader: new.gauge(
-                "etcd_server_has_leader",
-                "Whether a leader exists. 1 is existence.",
-            ),
-            is_leader: new.gauge(
-                "etcd_server_is_leader",
-                "Whether this member is the leader. 1 if it is.",
-            ),
-            is_learner: new.gauge(
-                "etcd_server_is_learner",
-                "Whether this member is a learner. 1 if it is.",
-            ),
-            leader_changes: new.counter(
-                "etcd_server_leader_changes_seen_total",
-                "The number of leader changes seen.",
-            ),
-            proposals_committed: new.gauge(
-                "etcd_server_proposals_committed_total",
-                "The newest committed index.",
-            ),
-            proposals_applied: new.gauge(
-                "etcd_server_proposals_applied_total",
-                "The newest applied index.",
-            ),
-            proposals_pending: new.gauge(
-                "etcd_server_proposals_pending",
-                "The current number of pending proposals.",
-            ),
-            proposals_failed: new.counter(
-                "etcd_server_proposals_failed_total",
-                "The total number of failed proposals.",
-            ),
-            quota_bytes: new.gauge(
-                "etcd_server_quota_backend_bytes",
-                "The configured size limit of the database.",
-            ),
-            health_success: new.counter("etcd_server_health_success", "Health checks that passed."),
-            health_failures: new
-                .counter("etcd_server_health_failures", "Health checks that failed."),
-            health_check: new.gauges("etcd_server_healthcheck", health, &["type", "name"]),
-            health_checks: new.counters(
-                "etcd_server_healthchecks_total",
-                healths,
-                &["type", "name", "status"],
-            ),
-            alarms: new.gauges(
-                "etcd_debugging_server_alarms",
-                "1 for each active alarm, by member and type.",
-                &["server_id", "alarm_type"],
-            ),
-            defrag_inflight: new.gauge(
-                "etcd_disk_defrag_inflight",
-                "1 while the database is being defragmented.",
-            ),
-            defrag_duration: new.histogram(
-                "etcd_disk_backend_defrag_duration_seconds",
-                "The latency distribution of defragmentations.",
-            ),
-            disk_free: new.gauges(
-                "holdfast_disk_free_bytes",
-                "Free disk space in bytes, by volume.",
-                &["volume"],
-            ),
-            disk_needed: new.gauges(
-                "holdfast_disk_needed_bytes",
-                "Free disk space in bytes that is required for writes to be accepted, by volume.",
-                &["volume"],
-            ),
-            db_size: new.gauge(
-                "etcd_mvcc_db_total_size_in_bytes",
-                "The size of the database in bytes.",
-            ),
-            db_size_in_use: new.gauge(
-                "etcd_mvcc_db_total_size_in_use_in_bytes",
-                "The size of the live data in the database in bytes.",
-            ),
-            keys: new.gauge("etcd_debugging_mvcc_keys_total", "Live keys."),
-            current_revision: new.gauge(
-                "etcd_debugging_mvcc_current_revision",
-                "The newest revision.",
-            ),
-            compact_revision: new.gauge(
-                "etcd_debugging_mvcc_compact_revision",
-                "The oldest readable revision.",
-            ),
-            compaction_keys: new.counter(
-                "etcd_debugging_mvcc_db_compaction_keys_total",
-                "Versions that compaction has removed.",
-            ),
-            compaction_last: new.gauge(
-                "etcd_debugging_mvcc_db_compaction_last",
-                "The Unix time of the last database compaction.",
-            ),
-            compaction_pause: new.histogram_with_buckets(
-                "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-                "The duration of compaction steps in milliseconds.",
-                exponential(1.0, 12),
-            ),
-            compaction_total: new.histogram_with_buckets(
-                "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                "The duration of compactions in milliseconds.",
-                exponential(100.0, 14),
-            ),
-            compaction_horizon: new.gauge(
-                "holdfast_compaction_horizon",
-                "Superseded versions before this revision may be dropped: they are durably compacted and have no readers.",
-            ),
-            compaction_collected: new.gauge(
-                "holdfast_compaction_swept",
-                "Compacted versions before this revision have been removed.",
-            ),
-            puts: new.counter("etcd_mvcc_put_total", "Puts executed by this member."),
-            ranges: new.counter(
-                "etcd_mvcc_range_total",
-                "Ranges executed by this member.",
-            ),
-            deletes: new.counter(
-                "etcd_mvcc_delete_total",
-                "Range deletes executed by this member.",
-            ),
-            txns: new.counter(
-                "etcd_mvcc_txn_total",
-                "Transactions of more than one operation executed by this member.",
-            ),
-            reads: Mutex::default(),
-            leases_granted: new.counter(
-                "etcd_debugging_lease_granted_total",
-                "Leases granted since this member started.",
-            ),
-            leases_revoked: new.counter(
-                "etcd_debugging_lease_revoked_total",
-                "Leases that ended since this member started, because they were revoked or expired.",
-            ),
-            leases_renewed: new.counter(
-                "etcd_debugging_lease_renewed_total",
-                "Leases renewed by this member as leader.",
-            ),
-            leases_expired: new.counter(
-                "etcd_debugging_server_lease_expired_total",
-                "Leases expired by this member as leader.",
-            ),
-            lock_queue_scans: new.counter(
-                "holdfast_lock_queue_scans_total",
-                "Scans of a long lock or election queue, which run outside the connection threads.",
-            ),
-            watch_streams: new.gauge(
-                "etcd_debugging_mvcc_watch_stream_total",
-                "Open watch streams.",
-            ),
-            watchers: new.gauge(
-                "etcd_debugging_mvcc_watcher_total",
-                "Watchers of all streams.",
-            ),
-            slow_watchers: new.gauge(
-                "etcd_debugging_mvcc_slow_watcher_total",
-                "Unsynced slow watchers.",
-            ),
-            events: new.counter(
-                "etcd_debugging_mvcc_events_total",
-                "Events queued for watchers.",
-            ),
-            scrub_bytes: new.counter(
-                "holdfast_scrub_bytes_total",
-                "Bytes verified by the background scrub.",
-            ),
-            scrub_passes: new.counter(
-                "holdfast_scrub_passes_total",
-                "Completed passes of the background scrub.",
-            ),
-            scrub_last_pass: new.gauge(
-                "holdfast_scrub_last_pass_timestamp_seconds",
-                "The Unix time at which the last scrub pass finished.",
-            ),
-            peer_sent_failures: new.counters(
-                "etcd_network_peer_sent_failures_total",
-                "Sends to a peer that failed.",
-                &["To"],
-            ),
-            peer_round_trip: new.histograms(
-                "etcd_network_peer_round_trip_time_seconds",
-                "Round trips to a peer.",
-                &["To"],
-                exponential(0.0001, 16),
-            ),
-            peer_sent_bytes: new.counters(
-                "etcd_network_peer_sent_bytes_total",
-                "Bytes of requests to a peer.",
-                &["To"],
-            ),
-            peer_received_bytes: new.counters(
-                "etcd_network_peer_received_bytes_total",
-                "Bytes of requests from a peer.",
-                &["From"],
-            ),
-            certificates: new.gauges(
-                "holdfast_certificate_expiry_timestamp_seconds",
-                "The Unix time at which the certificates in use expire, by file.",
-                &["file"],
-            ),
-            list_views: new.gauge(
-                "holdfast_list_views",
-                "Views retained for paginated lists.",
-            ),
-            memory: new.gauges(
-                "holdfast_memory_bytes",
-                "Memory use in bytes, by component.",
-                &["part"],
-            ),
-            memory_budget: new.gauges(
-                "holdfast_memory_budget_bytes",
-                "Memory budget in bytes, by component.",
-                &["part"],
-            ),
-            engine: new.gauges(
-                "holdfast_engine",
-                "State engine statistics, by name.",
-                &["figure"],
-            ),
-            registry,
-        }
+        register(registry)
     }
 
     /// Returns the registry, for the metrics of the layers above the store.
