@@ -8,7 +8,7 @@ parts=(faults controls robustness delays repetitions seeds benches browser clien
 holdfast=$PWD/target/debug/holdfast
 sudo=$([ "$(id -u)" = 0 ] || echo sudo)
 # The upgrade test starts from the last release. Until there is one, it starts from this commit.
-previous=2228fe00461fb2462df2514c4c2e5018268a79ec
+previous=bc29944407f2a2788ab4bc663a903285696e119a
 
 # Runs `cargo test`, which would succeed if a filter matched no test.
 tests() {
