@@ -33,6 +33,10 @@ fn collect_tests(dir: &Path, prefix: &str, tests: &mut Vec<String>) {
             collect_tests(&path, &prefix, tests);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let content = fs::read_to_string(&path).unwrap();
+            for rest in content.split("on_each_backend!(").skip(1) {
+                let names = rest.split(')').next().unwrap_or_default().split(',');
+                tests.extend(names.map(|name| format!("{prefix}::{}::", name.trim())));
+            }
             for attribute in ["#[test]", "#[tokio::test"] {
                 for rest in content.split(attribute).skip(1) {
                     let name = rest.split("fn ").nth(1).unwrap_or_default();
