@@ -41,7 +41,7 @@
 //! | health and metrics | [`Store::check_health`], [`Store::status`], [`Store::metrics`], [`Store::stopped`] |
 //!
 //! The modules are for servers that are built on the store, such as Holdfast's own: they serve [requests](request) on
-//! behalf of [callers](auth), and send records and [watch](watch) frames without copying them.
+//! behalf of [callers](auth), and send records and [watch] frames without copying them.
 //!
 //! # Clusters
 //!
