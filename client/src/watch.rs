@@ -328,7 +328,7 @@ impl Watch {
     ///
     /// # Errors
     /// [`ErrorKind::PermissionDenied`] if the user may not read these keys, [`ErrorKind::InvalidArgument`] if the range
-    /// is invalid. The watch keeps its position, and the next call retries.
+    /// is invalid, [`ErrorKind::Stopped`] if an embedded store has stopped. The watch keeps its position, and the next call retries.
     pub async fn recv(&mut self) -> Result<Update, Error> {
         poll_fn(|context| self.poll_recv(context)).await
     }

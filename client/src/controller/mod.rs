@@ -265,7 +265,8 @@ where
     /// `Box<dyn Error + Send + Sync>`.
     ///
     /// # Errors
-    /// [`ErrorKind::PermissionDenied`] if the user may not access these keys. Transient errors are retried.
+    /// [`ErrorKind::PermissionDenied`] if the user may not access these keys. [`ErrorKind::Stopped`] within a third
+    /// of the lease TTL after an embedded store has stopped. Transient errors are retried.
     pub async fn run<F, E, T>(
         self,
         reconcile: impl Fn(Item<D, A>) -> F,

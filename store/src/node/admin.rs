@@ -24,6 +24,7 @@ use crate::version::ETCD_VERSION;
 impl Store {
     /// Checks that this member can serve a linearizable read, and that no alarm blocks writes.
     pub async fn check_health(&self) -> Result<(), Error> {
+        self.check_running()?;
         self.read_barrier(&self.context())
             .await
             .map_err(read_error)?;
@@ -53,6 +54,7 @@ impl Store {
     /// The snapshot contains every write that was acknowledged before the call, unless the cluster has no quorum. The
     /// file appears atomically and has etcd's format. [`Builder::restore`](crate::Builder::restore) creates a data directory from it.
     pub async fn save_snapshot(&self, path: impl AsRef<Path>) -> Result<i64, Error> {
+        self.check_running()?;
         // A backup is most valuable when the quorum is lost, so the local state is used in that case.
         match self.read_barrier(&self.context()).await {
             Err(error @ NodeError::Stopped) => return Err(read_error(error)),

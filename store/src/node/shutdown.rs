@@ -62,7 +62,7 @@ impl Queues {
 impl Store {
     /// Shuts the member down, for all clones and clients.
     ///
-    /// A leader first transfers leadership. Pending requests fail and watches end. When this returns, the member's
+    /// A leader first transfers leadership. Pending requests and watches fail. When this returns, the member's
     /// threads have ended and the peer port is closed. The data directory is unlocked once no clone of the store is
     /// left; clients do not count. RocksDB's two background threads and the TLS handshake threads are shared by the
     /// whole process, and stay.
@@ -95,6 +95,17 @@ impl Store {
     /// Returns the reason if the member has failed. It then serves no requests.
     pub fn failure(&self) -> Option<String> {
         self.inner.runtime.supervisor.failure().map(str::to_owned)
+    }
+
+    /// Fails with the reason if the member has stopped.
+    pub(super) fn check_running(&self) -> Result<(), Error> {
+        match self.failure() {
+            Some(reason) => Err(Error::new(ErrorKind::Stopped, reason)),
+            None if self.inner.runtime.has_stopped() => {
+                Err(Error::new(ErrorKind::Stopped, STOPPED_MESSAGE))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Makes the member fail, as when its state cannot be read.

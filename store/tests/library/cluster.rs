@@ -197,6 +197,10 @@ async fn a_learner_joins_is_promoted_and_stops_when_it_is_removed() {
     .await;
     let reason = second.stopped().await;
     assert!(reason.to_string().contains("removed"), "{reason}");
+    assert_eq!(
+        second.check_health().await.unwrap_err().to_string(),
+        reason.to_string()
+    );
     assert_eq!(kind(client(&second).get("color").await), ErrorKind::Stopped);
     assert_eq!(kind(changes.recv().await), ErrorKind::Stopped);
     second.shutdown().await;

@@ -131,6 +131,18 @@ async fn a_start_that_timed_out_can_be_retried_immediately() {
 }
 
 #[tokio::test]
+async fn the_start_timeout_also_limits_a_join() {
+    let members = [("n1", peer_url("http")), ("n2", peer_url("http"))];
+    let builder = Store::builder()
+        .name("n2")
+        .in_memory()
+        .cluster(members)
+        .join();
+    let start = builder.start_timeout(Duration::from_millis(100)).start();
+    assert_eq!(kind(start.await), ErrorKind::Unavailable);
+}
+
+#[tokio::test]
 async fn a_snapshot_restores_keys_and_history() {
     let directory = tempfile::tempdir().unwrap();
     let snapshot = directory.path().join("backup.snapshot");

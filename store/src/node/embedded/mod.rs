@@ -54,11 +54,7 @@ impl Embedded {
             inner: self.node.upgrade().ok_or_else(stopped)?,
             owner: None,
         };
-        match store.failure() {
-            Some(reason) => Err(Error::new(ErrorKind::Stopped, reason)),
-            None if store.inner.runtime.has_stopped() => Err(stopped()),
-            None => Ok(store),
-        }
+        store.check_running().map(|()| store)
     }
 }
 

@@ -11,6 +11,7 @@ use holdfast_api::{Error, ErrorKind, error_chain};
 use holdfast_net::tls::{ClientAuthMode, Identity, Settings};
 use holdfast_net::url::{ListenUrl, check_peer};
 
+use super::peers::JOIN_TIMEOUT;
 use super::{Opened, StartError};
 use crate::backup::{Progress, restore};
 use crate::config::{Config, MemoryBudget, Retention};
@@ -66,6 +67,8 @@ impl Builder {
     }
 
     /// Keeps all data in memory, where it is lost at shutdown. This is meant for tests.
+    ///
+    /// Such a member cannot [restore](Builder::restore) a snapshot, or return to its cluster: remove it and add it again.
     pub fn in_memory(mut self) -> Self {
         self.config.is_in_memory = true;
         self
@@ -90,8 +93,8 @@ impl Builder {
 
     /// Joins an existing cluster instead of forming a new one.
     ///
-    /// First call [`Store::add_member`] on a running member. [`Builder::cluster`] must list
-    /// this member and at least one running member.
+    /// First call `Client::member_add_learner` on a running member. [`Builder::cluster`] must list this member and at
+    /// least one running member. The start fails if none of them knows this member within 30 seconds.
     pub fn join(mut self) -> Self {
         self.config.is_joining = true;
         self
@@ -187,13 +190,19 @@ impl Builder {
         let config = self.validate()?;
         let cancel = CancelOnDrop(Arc::default());
         let cancelled = cancel.0.clone();
-        let start = move || Opened::open(config)?.start_unless(cancelled);
+        let start =
+            move || Opened::open(config, timeout.min(JOIN_TIMEOUT))?.start_unless(cancelled);
         let mut started = pin!(run_blocking(start));
         let result = match tokio::time::timeout(timeout, &mut started).await {
             Ok(result) => result,
             Err(_) => {
                 drop(cancel);
-                started.await
+                match started.await {
+                    Ok(Err(error @ StartError::Join(_))) => {
+                        Err(Error::new(ErrorKind::Unavailable, error_chain(&error)))
+                    }
+                    result => result,
+                }
             }
         };
         let store = result?.map_err(start_error)?;
@@ -215,6 +224,7 @@ impl Builder {
         Opened::open(
             self.validate()
                 .map_err(|error| StartError::Config(error.to_string()))?,
+            JOIN_TIMEOUT,
         )
     }
 

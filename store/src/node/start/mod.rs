@@ -67,7 +67,7 @@ pub struct Opened {
 
 impl Opened {
     /// Binds the peer port, then opens or creates the data directory. This blocks.
-    fn open(config: Config) -> Result<Self, StartError> {
+    fn open(config: Config, join_timeout: Duration) -> Result<Self, StartError> {
         let files = rlimit::open_files()?;
         let started_at = Instant::now();
         // Bind first, so that a port conflict leaves no data directory behind.
@@ -82,7 +82,7 @@ impl Opened {
         let mut initial_cluster = None;
         let storage = MemberStorage::open(&config, || {
             let found = if config.is_joining {
-                peers::join(&config, &dialer, true, peers::JOIN_TIMEOUT)?
+                peers::join(&config, &dialer, true, join_timeout)?
             } else {
                 bootstrap(&config).map_err(StartError::Config)?
             };
