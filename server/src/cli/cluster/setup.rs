@@ -130,7 +130,7 @@ impl MemberArgs {
             address,
             layout,
         };
-        member.config(&member.settings(Settings::new(), true))?;
+        member.config(&member.settings(Settings::new(), crate::config::HAS_KUBERNETES))?;
         Ok(member)
     }
 
