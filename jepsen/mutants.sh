@@ -18,7 +18,7 @@ ack-before-sync       simulation $cluster acknowledged .* and restarted
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
 unknown-outcome-reported-as-rejected  simulation $cluster which no operation requested|returned Rejected and took effect
 read-unconfirmed      simulation $cluster was observed before its invocation
-read-confirmed-by-minority  simulation $cluster was observed before its invocation
+read-confirmed-by-minority  simulation multi_node::two_of_five_members a minority has confirmed
 read-locally          simulation $cluster was observed before its invocation
 read-before-apply     simulation $cluster was observed before its invocation
 renewal-unconfirmed   simulation multi_node::paused_leader_confirms_leadership renewed lease .* until

@@ -1,4 +1,4 @@
-//! A stale leader receives a keep-alive for a lease that has already ended on the other members.
+//! A stale leader receives a read, or a keep-alive for a lease that has already ended on the other members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,11 @@ pub(crate) fn stalled_checkpoint(plan: Plan) -> Result<(), Violation> {
     repeat(plan, 1, 1, World::stall_a_checkpoint)
 }
 
+/// Cuts the leader and one follower off from the three other members, and reads on both.
+pub(crate) fn in_a_minority(plan: Plan) -> Result<(), Violation> {
+    repeat(plan, 5, 1, World::read_in_a_minority)
+}
+
 fn repeat(
     plan: Plan,
     members: u64,
@@ -55,6 +60,28 @@ fn repeat(
 }
 
 impl World {
+    fn read_in_a_minority(&mut self, leader: usize) -> Result<(), Violation> {
+        let id = |offset: usize| self.ids[(leader + offset) % 5];
+        let pairs = (0..2).flat_map(|minority| (2..5).map(move |majority| (minority, majority)));
+        let links: Vec<_> = pairs
+            .flat_map(|(a, b)| [(id(a), id(b)), (id(b), id(a))])
+            .collect();
+        self.cut(&links);
+        for host in [leader, (leader + 1) % 5] {
+            self.spawn_client(host, async |node, ctx, _| {
+                match node.read_barrier(&ctx).await {
+                    Ok(()) => violation("a minority has confirmed a read".to_owned()),
+                    Err(_) => Ok(()),
+                }
+            });
+        }
+        self.run_for(Duration::from_secs(3))?;
+        for (from, to) in links {
+            self.network.heal(from, to);
+        }
+        self.run_for(Duration::from_secs(10))
+    }
+
     fn stall_a_checkpoint(&mut self, leader: usize) -> Result<(), Violation> {
         let (long, short) = (self.leases.new_id(), self.leases.new_id());
         self.spawn_client(leader, async move |node, ctx, leases| {

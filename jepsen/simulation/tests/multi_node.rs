@@ -225,6 +225,16 @@ fn paused_leader_confirms_leadership_before_renewing_a_lease() {
 }
 
 #[test]
+fn two_of_five_members_confirm_no_read() {
+    let plan = Plan {
+        seed: seed(),
+        verbose: false,
+    };
+    let done = stale_leader::in_a_minority(plan);
+    done.unwrap_or_else(|violation| panic!("SEED={}: {violation}", plan.seed));
+}
+
+#[test]
 fn a_slow_leader_does_not_renew_a_lease_that_a_follower_has_revoked() {
     let plan = Plan {
         seed: seed(),
