@@ -31,6 +31,7 @@ use crate::node::clients::{self, Shared};
 pub(crate) use crate::node::environment::Mutant;
 use crate::node::environment::{self, SimExec, Syncs, VirtualClock};
 use crate::node::{self, Boot, BootError, Settings};
+use crate::runtime::network::Network;
 use crate::runtime::{SimInstant, SimRng, Simulation, Step, TaskGroup, Trace};
 
 const MEMBER: u64 = 0xa1;
@@ -379,6 +380,7 @@ impl World {
             Arc::new(peer_progress),
             &inbound,
         );
+        let handshaker = Arc::new(handshaker);
         let parts = node::Parts {
             member: MEMBER,
             bootstrap_mode: holdfast_store::simulation::BootstrapMode::New([MEMBER].into()),
@@ -388,9 +390,10 @@ impl World {
             store_options,
             max_feature_level: holdfast_state::FEATURE_LEVEL,
             settings,
-            transport: Arc::new(holdfast_store::simulation::SingleNodeTransport),
+            transport: Network::new(self.simulation.rng(), Duration::ZERO)
+                .transport(MEMBER, Arc::clone(&handshaker)),
             inbound,
-            handshaker: Arc::new(handshaker),
+            handshaker,
             on_quarantine: Box::new(|_| {}),
             clock: VirtualClock::default(),
             exec,

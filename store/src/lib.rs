@@ -136,7 +136,7 @@ pub mod simulation {
     pub use crate::storage::peer_progress::PeerProgressStore;
     pub use crate::transport::handshake::Handshaker;
     pub use crate::transport::{
-        Inbound, Peer, PeerError, RequestStream, ResponseStream, SingleNodeTransport, Transport,
+        Inbound, Peer, PeerError, Request, RequestStream, Response, ResponseStream, Transport,
     };
 
     /// The checks that a request passes before it reaches the state machine.

@@ -3,16 +3,12 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::StreamExt as _;
 use holdfast_net::BoxFuture;
 use holdfast_proto::peer::append_response::Result as AppendResult;
 use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
-    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
-    LeasesResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
-    TermRequest, TermResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
-    VoteResponse,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, ReadIndexResponse, TermResponse,
 };
 use holdfast_state::wal::Wal;
 
@@ -24,7 +20,7 @@ use crate::raft::Raft;
 use crate::read::ReadIndex;
 use crate::runtime::Runtime;
 use crate::snapshot::SnapshotReceiver;
-use crate::transport::{Peer, PeerError, RequestStream, ResponseStream};
+use crate::transport::{Peer, PeerError, Request, RequestStream, Response, ResponseStream};
 
 /// The local implementation of [`Peer`].
 pub(super) struct PeerService {
@@ -42,129 +38,99 @@ pub(super) struct PeerService {
     pub(super) runtime: Runtime,
 }
 
-/// Rejects all requests once this member has stopped or failed, until the process exits.
-fn ensure_running(runtime: &Runtime) -> Result<(), PeerError> {
-    match runtime.has_stopped() {
-        true => Err(PeerError::rejected("this member is stopping")),
-        false => Ok(()),
+impl Peer for Arc<PeerService> {
+    fn call(&self, request: Request) -> BoxFuture<Result<Response, PeerError>> {
+        Box::pin(self.clone().respond(request))
     }
 }
 
-impl Peer for PeerService {
-    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
-        ready(ensure_running(&self.runtime).and_then(|()| self.local_state.respond(&request)))
-            .boxed()
+impl PeerService {
+    async fn respond(self: Arc<Self>, request: Request) -> Result<Response, PeerError> {
+        let response = match request {
+            Request::Hello(request) => Response::Hello(self.local_state.respond(&request)?),
+            Request::Append(requests) => Response::Append(self.clone().append(requests)),
+            Request::Vote(request) => Response::Vote(self.raft.vote(request).await?),
+            Request::TransferLeader(request) => {
+                Response::TransferLeader(self.raft.transfer_leader(request).await?)
+            }
+            Request::ReadIndex(request) => {
+                let index = self
+                    .read_index
+                    .confirm(Some(request))
+                    .await
+                    .map_err(PeerError::rejected)?;
+                Response::ReadIndex(ReadIndexResponse { index })
+            }
+            Request::Term(_) => Response::Term(TermResponse {
+                term: self.wal.term(),
+            }),
+            Request::Hash(request) => {
+                Response::Hash(self.corruption_checker.handle(request).await?)
+            }
+            Request::Health(_) => {
+                let not_leader = || PeerError::rejected("this member is not the leader");
+                Response::Health(self.peers.report().ok_or_else(not_leader)?)
+            }
+            Request::Leases(request) => Response::Leases(
+                self.leases
+                    .handle(request)
+                    .await
+                    .map_err(PeerError::rejected)?,
+            ),
+            Request::Forward(requests) => Response::Forward(self.clone().forward(requests)),
+            Request::Snapshot(requests) => {
+                Response::Snapshot(self.snapshots.clone().receive(requests))
+            }
+        };
+        self.ensure_running().map(|()| response)
+    }
+
+    /// Withholds all responses once this member has stopped or failed, until the process exits.
+    fn ensure_running(&self) -> Result<(), PeerError> {
+        match self.runtime.has_stopped() {
+            true => Err(PeerError::rejected("this member is stopping")),
+            false => Ok(()),
+        }
     }
 
     fn append(
-        &self,
+        self: Arc<Self>,
         requests: RequestStream<AppendRequest>,
-    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
-        let (divergence, leadership, runtime) = (
-            self.divergence.clone(),
-            self.leadership.clone(),
-            self.runtime.clone(),
-        );
+    ) -> ResponseStream<AppendResponse> {
+        let divergence = self.divergence.clone();
         let requests = requests.take_while(move |request| ready(!divergence.check_append(request)));
-        let responses = self.raft.append(requests.boxed()).map(move |response| {
+        let responses = self.raft.append(requests.boxed());
+        Box::pin(responses.map(move |response| {
             let response = response?;
             // A deposed leader does not count as leader contact.
             if !matches!(response.result, Some(AppendResult::HigherVote(_))) {
-                leadership.record_contact();
+                self.leadership.record_contact();
             }
-            ensure_running(&runtime).map(|()| response)
-        });
-        ready(Ok(responses.boxed())).boxed()
-    }
-
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
-        let (raft, runtime) = (self.raft.clone(), self.runtime.clone());
-        Box::pin(async move {
-            let response = raft.vote(request).await?;
-            ensure_running(&runtime).map(|()| response)
-        })
-    }
-
-    fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
-        let raft = self.raft.clone();
-        Box::pin(async move { raft.transfer_leader(request).await })
-    }
-
-    fn read_index(
-        &self,
-        request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
-        let read_index = self.read_index.clone();
-        Box::pin(async move {
-            let index = read_index
-                .confirm(Some(request))
-                .await
-                .map_err(PeerError::rejected)?;
-            Ok(ReadIndexResponse { index })
-        })
-    }
-
-    fn term(&self, _: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
-        ready(ensure_running(&self.runtime).map(|()| TermResponse {
-            term: self.wal.term(),
+            self.ensure_running().map(|()| response)
         }))
-        .boxed()
-    }
-
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
-        let checker = self.corruption_checker.clone();
-        Box::pin(async move { checker.handle(request).await })
-    }
-
-    fn health(&self, _: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
-        ready(
-            self.peers
-                .report()
-                .ok_or_else(|| PeerError::rejected("this member is not the leader")),
-        )
-        .boxed()
-    }
-
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
-        let leases = self.leases.clone();
-        Box::pin(async move { leases.handle(request).await.map_err(PeerError::rejected) })
     }
 
     fn forward(
-        &self,
+        self: Arc<Self>,
         requests: RequestStream<ForwardRequest>,
-    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
-        let (leadership, proposals) = (self.leadership.clone(), self.proposals.clone());
-        let responses = requests
-            .map(move |request| {
-                let id = request.id;
-                let outcome = if leadership.is_leader() {
-                    proposals.submit_forwarded(request)
-                } else {
-                    Err(Outcome::NoLeader)
+    ) -> ResponseStream<ForwardResponse> {
+        let responses = requests.map(move |request| {
+            let id = request.id;
+            let outcome = match self.leadership.is_leader() {
+                true => self.proposals.submit_forwarded(request),
+                false => Err(Outcome::NoLeader),
+            };
+            async move {
+                let outcome = match outcome {
+                    Ok(response) => response.await.unwrap_or(Outcome::Unknown),
+                    Err(outcome) => outcome,
                 };
-                async move {
-                    let outcome = match outcome {
-                        Ok(response) => response.await.unwrap_or(Outcome::Unknown),
-                        Err(outcome) => outcome,
-                    };
-                    Ok(ForwardResponse {
-                        id,
-                        outcome: outcome as i32,
-                    })
-                }
-            })
-            .buffered(MAX_OPEN_ENTRIES);
-        ready(Ok(responses.boxed())).boxed()
-    }
-
-    fn snapshot(
-        &self,
-        requests: RequestStream<SnapshotRequest>,
-    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
-        ready(Ok(self.snapshots.clone().receive(requests))).boxed()
+                Ok(ForwardResponse {
+                    id,
+                    outcome: outcome as i32,
+                })
+            }
+        });
+        responses.buffered(MAX_OPEN_ENTRIES).boxed()
     }
 }

@@ -71,7 +71,7 @@ impl Forwarder {
             let (sender, mut requests) = mpsc::unbounded_channel();
             let requests = stream::poll_fn(move |context| requests.poll_recv(context));
             let link = self.transport.peer_client(leader, "forward");
-            let opening = link.forward(Box::pin(requests));
+            let opening = Box::pin(link.forward(Box::pin(requests)));
             let receiving = self.receiver.clone().run(leader, id, opening);
             self.receiver.runtime.spawn(async move {
                 receiving.await;

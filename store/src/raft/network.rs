@@ -125,6 +125,30 @@ impl Peer {
         self.stream_link
             .get_or_insert_with(|| self.transport.peer_client(self.to, "log"))
     }
+
+    async fn request_vote<R: AsyncRuntime>(
+        &self,
+        request: VoteRequest<Types<R>>,
+        is_pre_vote: bool,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
+        let rpc = self
+            .transport
+            .control(self.to)
+            .vote(wire::vote_request(&request, is_pre_vote));
+        let response = R::timeout(option.hard_ttl(), rpc)
+            .await
+            .map_err(|_| timed_out())?
+            .map_err(peer_error)?;
+        if response.is_granted && !is_pre_vote {
+            self.peer_progress
+                .record_vote(self.to, request.vote.leader_id.term);
+            // Persist the vote before it is counted. If that fails on a full disk, the election must still proceed.
+            let _ = self.peer_progress.flush().await;
+        }
+        wire::raft_vote_response(response, wire::Recipient::from_own_vote(&request.vote))
+            .map_err(rpc_error)
+    }
 }
 
 /// A member reported that it lacks an entry that it has acknowledged.
@@ -255,22 +279,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let rpc = self
-            .transport
-            .control(self.to)
-            .vote(wire::vote_request(&request, false));
-        let response = R::timeout(option.hard_ttl(), rpc)
-            .await
-            .map_err(|_| timed_out())?
-            .map_err(peer_error)?;
-        if response.is_granted {
-            self.peer_progress
-                .record_vote(self.to, request.vote.leader_id.term);
-            // Persist the vote before it is counted. If that fails on a full disk, the election must still proceed.
-            let _ = self.peer_progress.flush().await;
-        }
-        wire::raft_vote_response(response, wire::Recipient::from_own_vote(&request.vote))
-            .map_err(rpc_error)
+        self.request_vote(request, false, option).await
     }
 
     async fn pre_vote(
@@ -278,16 +287,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         request: VoteRequest<Types<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let rpc = self
-            .transport
-            .control(self.to)
-            .vote(wire::vote_request(&request, true));
-        let response = R::timeout(option.hard_ttl(), rpc)
-            .await
-            .map_err(|_| timed_out())?
-            .map_err(peer_error)?;
-        wire::raft_vote_response(response, wire::Recipient::from_own_vote(&request.vote))
-            .map_err(rpc_error)
+        self.request_vote(request, true, option).await
     }
 
     async fn full_snapshot(

@@ -9,16 +9,10 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
-    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
-    LeasesResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
-    TermRequest, TermResponse, TransferLeaderRequest, TransferLeaderResponse, Vote, VoteRequest,
-    VoteResponse,
-};
+use holdfast_proto::peer::{ReadIndexRequest, Vote};
 
 use super::handshake::LocalMember;
-use super::{Peer, PeerError, RequestStream, ResponseStream};
+use super::{Peer, PeerError, Request, RequestStream, Response};
 
 /// A caller's membership status as of this member's applied index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,18 +62,6 @@ impl Authorized {
         }
     }
 
-    fn call<T: Send + 'static>(
-        &self,
-        is_allowed: bool,
-        call: impl FnOnce(&dyn Peer) -> BoxFuture<Result<T, PeerError>>,
-    ) -> BoxFuture<Result<T, PeerError>> {
-        if is_allowed {
-            call(&*self.local)
-        } else {
-            ready(Err(PeerError::Removed(self.caller))).boxed()
-        }
-    }
-
     /// Ends a stream at the first request that is not allowed.
     fn while_allowed<T: Send + 'static>(
         &self,
@@ -92,78 +74,32 @@ impl Authorized {
 }
 
 impl Peer for Authorized {
-    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
-        self.call(self.allows(Action::Handshake), |local| local.hello(request))
-    }
-
-    fn append(
-        &self,
-        requests: RequestStream<AppendRequest>,
-    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
-        let requests = self.while_allowed(requests, |request| Action::Lead(request.vote));
-        self.call(self.allows(Action::Handshake), |local| {
-            local.append(requests)
-        })
-    }
-
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
-        self.call(self.allows(Action::Consensus), |local| local.vote(request))
-    }
-
-    fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
-        self.call(self.allows(Action::Lead(request.vote)), |local| {
-            local.transfer_leader(request)
-        })
-    }
-
-    fn read_index(
-        &self,
-        request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
-        // A caller can confirm the leader's term only for itself.
-        let request = ReadIndexRequest {
-            member_id: self.caller,
-            ..request
+    fn call(&self, request: Request) -> BoxFuture<Result<Response, PeerError>> {
+        let action = match &request {
+            Request::Hello(_) | Request::Term(_) | Request::Append(_) => Action::Handshake,
+            Request::TransferLeader(request) => Action::Lead(request.vote),
+            Request::Vote(_) | Request::Snapshot(_) => Action::Consensus,
+            _ => Action::Serve,
         };
-        self.call(self.allows(Action::Serve), |local| {
-            local.read_index(request)
-        })
-    }
-
-    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
-        self.call(self.allows(Action::Handshake), |local| local.term(request))
-    }
-
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
-        self.call(self.allows(Action::Serve), |local| local.hash(request))
-    }
-
-    fn health(&self, request: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
-        self.call(self.allows(Action::Serve), |local| local.health(request))
-    }
-
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
-        self.call(self.allows(Action::Serve), |local| local.leases(request))
-    }
-
-    fn forward(
-        &self,
-        requests: RequestStream<ForwardRequest>,
-    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
-        let requests = self.while_allowed(requests, |_| Action::Serve);
-        self.call(self.allows(Action::Serve), |local| local.forward(requests))
-    }
-
-    fn snapshot(
-        &self,
-        requests: RequestStream<SnapshotRequest>,
-    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
-        let requests = self.while_allowed(requests, |_| Action::Consensus);
-        self.call(self.allows(Action::Consensus), |local| {
-            local.snapshot(requests)
+        if !self.allows(action) {
+            return ready(Err(PeerError::Removed(self.caller))).boxed();
+        }
+        self.local.call(match request {
+            Request::Append(requests) => {
+                Request::Append(self.while_allowed(requests, |request| Action::Lead(request.vote)))
+            }
+            Request::Forward(requests) => {
+                Request::Forward(self.while_allowed(requests, |_| Action::Serve))
+            }
+            Request::Snapshot(requests) => {
+                Request::Snapshot(self.while_allowed(requests, |_| Action::Consensus))
+            }
+            // A caller can confirm the leader's term only for itself.
+            Request::ReadIndex(request) => Request::ReadIndex(ReadIndexRequest {
+                member_id: self.caller,
+                ..request
+            }),
+            request => request,
         })
     }
 }

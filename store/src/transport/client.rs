@@ -8,29 +8,24 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use futures_util::{Stream, StreamExt as _};
+use futures_util::{Stream, StreamExt as _, TryFutureExt as _};
 use holdfast_net::dialer::{Channel, Connection, Connector};
 use holdfast_net::{BoxFuture, dialer};
 use holdfast_proto::peer::peer_client::PeerClient;
-use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
-    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
-    LeasesResponse, MembersRequest, MembersResponse, ReadIndexRequest, ReadIndexResponse,
-    SnapshotRequest, SnapshotResponse, TermRequest, TermResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use holdfast_proto::peer::{MembersRequest, MembersResponse};
 use parking_lot::Mutex;
 use prometheus::{Histogram, IntCounter};
 use tokio::sync::watch;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::{Code, Request, Status, Streaming};
+use tonic::{Code, Request, Status};
 
 use super::addresses::PeerAddresses;
 use super::handshake::Handshaker;
+use super::rpc::{self, with_rpcs};
 use super::server::{
     CLUSTER_HEADER, FROM_HEADER, MAX_MESSAGE_BYTES, MEMBER_REMOVED_CODE, TO_HEADER,
 };
-use super::{Peer, PeerError, RequestStream, ResponseStream, Transport};
+use super::{Peer, PeerError, RequestStream, Transport};
 use crate::metrics::Metrics;
 use crate::runtime::supervised;
 
@@ -259,143 +254,41 @@ impl PeerConnection {
                 .max_encoding_message_size(MAX_MESSAGE_BYTES))
         }
     }
-
-    fn request<T>(&self, message: T) -> Request<T> {
-        self.shared.request(self.to, message)
-    }
-
-    /// Performs one RPC, either unary or streaming.
-    fn call<Q, A, F>(
-        &self,
-        message: Q,
-        call: impl FnOnce(Client, Request<Q>) -> F + Send + 'static,
-    ) -> BoxFuture<Result<A, PeerError>>
-    where
-        Q: Send + 'static,
-        F: Future<Output = Result<tonic::Response<A>, Status>> + Send,
-    {
-        let (client, request) = (self.client(), self.request(message));
-        let failures = self.failures.clone();
-        Box::pin(async move {
-            let result = async {
-                let response = call(client.await?, request).await;
-                response
-                    .map(tonic::Response::into_inner)
-                    .map_err(peer_error)
-            };
-            let response = result.await;
-            if let Err(PeerError::NotConnected(_) | PeerError::Interrupted(_)) = &response {
-                failures.inc();
-            }
-            response
-        })
-    }
-
-    fn stream<Q, A, F>(
-        &self,
-        requests: RequestStream<Q>,
-        call: impl FnOnce(Client, Request<OutgoingStream<Q>>) -> F + Send + 'static,
-    ) -> BoxFuture<Result<ResponseStream<A>, PeerError>>
-    where
-        Q: Send + 'static,
-        A: Send + 'static,
-        F: Future<Output = Result<tonic::Response<Streaming<A>>, Status>> + Send,
-    {
-        let opened = self.call(OutgoingStream(requests), call);
-        Box::pin(async move {
-            let responses = opened.await?;
-            Ok(
-                Box::pin(responses.map(|response| response.map_err(peer_error)))
-                    as ResponseStream<A>,
-            )
-        })
-    }
 }
 
 impl Peer for PeerConnection {
-    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
-        let round_trips = self.round_trips.clone();
-        self.call(request, |mut client, request| async move {
-            let started = Instant::now();
-            let response = client.hello(request).await?;
-            round_trips.observe(started.elapsed().as_secs_f64());
+    fn call(&self, request: rpc::Request) -> BoxFuture<Result<rpc::Response, PeerError>> {
+        let (client, shared, to) = (self.client(), self.shared.clone(), self.to);
+        let (failures, round_trips) = (self.failures.clone(), self.round_trips.clone());
+        let send = async move {
+            let (mut client, started) = (client.await?, Instant::now());
+            macro_rules! send {
+                ($($name:ident $method:ident($request:ident) -> $response:ident),*;
+                 $($stream:ident $open:ident($sent:ident) -> $received:ident),*) => {
+                    match request {
+                        $(rpc::Request::$name(message) => {
+                            let response = client.$method(shared.request(to, message)).await;
+                            rpc::Response::$name(response.map_err(peer_error)?.into_inner())
+                        })*
+                        $(rpc::Request::$stream(requests) => {
+                            let opened = client.$open(shared.request(to, OutgoingStream(requests))).await;
+                            let responses = opened.map_err(peer_error)?.into_inner();
+                            rpc::Response::$stream(responses.map(|response| response.map_err(peer_error)).boxed())
+                        })*
+                    }
+                };
+            }
+            let response = with_rpcs!(send);
+            if let rpc::Response::Hello(_) = response {
+                round_trips.observe(started.elapsed().as_secs_f64());
+            }
             Ok(response)
-        })
-    }
-
-    fn append(
-        &self,
-        requests: RequestStream<AppendRequest>,
-    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
-        self.stream(requests, |mut client, request| async move {
-            client.append(request).await
-        })
-    }
-
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.vote(request).await
-        })
-    }
-
-    fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.transfer_leader(request).await
-        })
-    }
-
-    fn read_index(
-        &self,
-        request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.read_index(request).await
-        })
-    }
-
-    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.term(request).await
-        })
-    }
-
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.hash(request).await
-        })
-    }
-
-    fn health(&self, request: HealthRequest) -> BoxFuture<Result<HealthResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.health(request).await
-        })
-    }
-
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
-        self.call(request, |mut client, request| async move {
-            client.leases(request).await
-        })
-    }
-
-    fn forward(
-        &self,
-        requests: RequestStream<ForwardRequest>,
-    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
-        self.stream(requests, |mut client, request| async move {
-            client.forward(request).await
-        })
-    }
-
-    fn snapshot(
-        &self,
-        requests: RequestStream<SnapshotRequest>,
-    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
-        self.stream(requests, |mut client, request| async move {
-            client.snapshot(request).await
-        })
+        };
+        Box::pin(send.inspect_err(move |error| {
+            if let PeerError::NotConnected(_) | PeerError::Interrupted(_) = error {
+                failures.inc();
+            }
+        }))
     }
 }
 

@@ -15,13 +15,7 @@ use holdfast_net::body::{Body, BodyAborted};
 use holdfast_net::listener::RequestBody;
 use holdfast_net::{dialer, listener};
 use holdfast_proto::peer::peer_server::{Peer as PeerRpc, PeerServer};
-use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
-    HandshakeResponse, HashRequest, HashResponse, HealthRequest, HealthResponse, LeasesRequest,
-    LeasesResponse, MembersRequest, MembersResponse, ReadIndexRequest, ReadIndexResponse,
-    SnapshotRequest, SnapshotResponse, TermRequest, TermResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
-};
+use holdfast_proto::peer::{self as pb, MembersRequest, MembersResponse};
 use http::{Request as HttpRequest, Response as HttpResponse, StatusCode, Version};
 use http_body_util::BodyExt as _;
 use parking_lot::Mutex;
@@ -29,6 +23,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::addresses::PeerAddresses;
 use super::identity::IdentityVerifier;
+use super::rpc::with_rpcs;
 use super::{Inbound, Peer, PeerError, RequestStream, ResponseStream};
 use crate::metrics::Metrics;
 
@@ -47,6 +42,16 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = (1 << 30) + (8 << 20);
 
 /// The maximum message size of the other RPCs, which are read before the caller is checked. It fits 100,000 leases.
 const MAX_CONTROL_MESSAGE_BYTES: usize = 4 << 20;
+
+/// The RPCs that a peer may call although it is not in the member table.
+const RAFT_RPCS: [&str; 6] = [
+    "Hello",
+    "Append",
+    "Snapshot",
+    "Vote",
+    "TransferLeader",
+    "Term",
+];
 
 /// The maximum number of warnings that are tracked in order to log each only once.
 const MAX_LOGGED_WARNINGS: usize = 1024;
@@ -147,8 +152,8 @@ impl listener::Serve for PeerService {
 }
 
 impl Handler {
-    /// Checks the caller, and returns the handler for its requests.
-    fn admit<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
+    /// Checks the caller, and returns the handler for its call of `rpc`.
+    fn admit<T>(&self, rpc: &str, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
         let id = |name| id(request, name);
         let (Some(cluster), Some(from), Some(to)) =
             (id(CLUSTER_HEADER), id(FROM_HEADER), id(TO_HEADER))
@@ -180,8 +185,12 @@ impl Handler {
         if let Some(reason) = reason {
             return Err(self.reject(from, reason));
         }
-        let is_removed = self.addresses.is_removed(from);
-        if !is_removed && !self.addresses.contains(from) && self.is_first_warning(from, "unknown") {
+        // The handler rejects a removed member, with the dedicated status code.
+        let is_unknown = !self.addresses.is_removed(from) && !self.addresses.contains(from);
+        if is_unknown && !RAFT_RPCS.contains(&rpc) {
+            return Err(self.reject(from, format!("member {from:x} is unknown")));
+        }
+        if is_unknown && self.is_first_warning(from, "unknown") {
             tracing::warn!(
                 peer = format!("{from:x}"),
                 "a peer is not in the member table: it was added while this member was offline, or does not belong to \
@@ -199,22 +208,6 @@ impl Handler {
         let ClientCertificate(certificate) = request.extensions().get::<ClientCertificate>()?;
         let verifier = self.verifier.as_ref()?;
         verifier.find_mismatch(from, certificate)
-    }
-
-    /// Like [`Handler::admit`], for RPCs that only known members may call.
-    fn admit_member<T>(&self, request: &Request<T>) -> Result<Arc<dyn Peer>, Status> {
-        let local = self.admit(request)?;
-        match id(request, FROM_HEADER) {
-            // `local` rejects a removed member with the dedicated status code.
-            Some(from) if self.addresses.contains(from) || self.addresses.is_removed(from) => {
-                Ok(local)
-            }
-            from => {
-                let from = from.unwrap_or_default();
-                let reason = format!("member {from:x} is unknown");
-                Err(self.reject(from, reason))
-            }
-        }
     }
 
     fn reject(&self, from: u64, reason: String) -> Status {
@@ -262,21 +255,12 @@ fn status(error: PeerError) -> Status {
 
 /// Returns the incoming messages until the stream ends or the connection breaks.
 fn requests<T: Send + 'static>(request: Request<Streaming<T>>) -> RequestStream<T> {
-    let received = request.into_inner();
-    Box::pin(received.map_while_ok())
-}
-
-trait MapWhileOk<T> {
-    fn map_while_ok(self) -> impl Stream<Item = T> + Send;
-}
-
-impl<T: Send + 'static> MapWhileOk<T> for Streaming<T> {
-    fn map_while_ok(self) -> impl Stream<Item = T> + Send {
-        // An error ends the stream, which the sender notices.
-        self.map(Result::ok)
-            .take_while(|received| std::future::ready(received.is_some()))
-            .filter_map(std::future::ready)
-    }
+    // An error ends the stream, which the sender notices.
+    Box::pin(
+        request
+            .into_inner()
+            .scan((), |(), received| std::future::ready(received.ok())),
+    )
 }
 
 type GrpcStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -285,132 +269,37 @@ fn responses<T: Send + 'static>(responses: ResponseStream<T>) -> Response<GrpcSt
     Response::new(Box::pin(responses.map(|response| response.map_err(status))))
 }
 
-#[tonic::async_trait]
-impl PeerRpc for Handler {
-    type AppendStream = GrpcStream<AppendResponse>;
-    type ForwardStream = GrpcStream<ForwardResponse>;
-    type SnapshotStream = GrpcStream<SnapshotResponse>;
+macro_rules! serve {
+    ($($name:ident $method:ident($request:ident) -> $response:ident),*;
+     $($stream:ident $open:ident($sent:ident) -> $received:ident),*) => {
+        #[tonic::async_trait]
+        impl PeerRpc for Handler {
+            type AppendStream = GrpcStream<pb::AppendResponse>;
+            type ForwardStream = GrpcStream<pb::ForwardResponse>;
+            type SnapshotStream = GrpcStream<pb::SnapshotResponse>;
 
-    async fn append(
-        &self,
-        request: Request<Streaming<AppendRequest>>,
-    ) -> Result<Response<Self::AppendStream>, Status> {
-        let local = self.admit(&request)?;
-        Ok(responses(
-            local
-                .append(requests(request))
-                .await
-                .map_err(|error| self.status(error))?,
-        ))
-    }
+            $(async fn $method(&self, request: Request<pb::$request>) -> Result<Response<pb::$response>, Status> {
+                let response = self.admit(stringify!($name), &request)?.$method(request.into_inner()).await;
+                response.map(Response::new).map_err(|error| self.status(error))
+            })*
 
-    async fn hello(
-        &self,
-        request: Request<HandshakeRequest>,
-    ) -> Result<Response<HandshakeResponse>, Status> {
-        let local = self.admit(&request)?;
-        let response = local
-            .hello(request.into_inner())
-            .await
-            .map_err(|error| self.status(error))?;
-        Ok(Response::new(response))
-    }
+            $(async fn $open(
+                &self,
+                request: Request<Streaming<pb::$sent>>,
+            ) -> Result<Response<GrpcStream<pb::$received>>, Status> {
+                let opened = self.admit(stringify!($stream), &request)?.$open(requests(request)).await;
+                opened.map(responses).map_err(|error| self.status(error))
+            })*
 
-    async fn vote(&self, request: Request<VoteRequest>) -> Result<Response<VoteResponse>, Status> {
-        let local = self.admit(&request)?;
-        let response = local
-            .vote(request.into_inner())
-            .await
-            .map_err(|error| self.status(error))?;
-        Ok(Response::new(response))
-    }
-
-    async fn transfer_leader(
-        &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let local = self.admit(&request)?;
-        let response = local.transfer_leader(request.into_inner()).await;
-        Ok(Response::new(response.map_err(|error| self.status(error))?))
-    }
-
-    async fn read_index(
-        &self,
-        request: Request<ReadIndexRequest>,
-    ) -> Result<Response<ReadIndexResponse>, Status> {
-        let local = self.admit_member(&request)?;
-        let response = local.read_index(request.into_inner()).await;
-        Ok(Response::new(response.map_err(|error| self.status(error))?))
-    }
-
-    async fn term(&self, request: Request<TermRequest>) -> Result<Response<TermResponse>, Status> {
-        let local = self.admit(&request)?;
-        let response = local.term(request.into_inner()).await;
-        Ok(Response::new(response.map_err(|error| self.status(error))?))
-    }
-
-    async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
-        let local = self.admit_member(&request)?;
-        let response = local.hash(request.into_inner()).await;
-        Ok(Response::new(response.map_err(|error| self.status(error))?))
-    }
-
-    async fn health(
-        &self,
-        request: Request<HealthRequest>,
-    ) -> Result<Response<HealthResponse>, Status> {
-        let local = self.admit_member(&request)?;
-        let response = local.health(request.into_inner()).await;
-        Ok(Response::new(response.map_err(|error| self.status(error))?))
-    }
-
-    async fn leases(
-        &self,
-        request: Request<LeasesRequest>,
-    ) -> Result<Response<LeasesResponse>, Status> {
-        let local = self.admit_member(&request)?;
-        let response = local.leases(request.into_inner()).await;
-        Ok(Response::new(response.map_err(|error| self.status(error))?))
-    }
-
-    async fn forward(
-        &self,
-        request: Request<Streaming<ForwardRequest>>,
-    ) -> Result<Response<Self::ForwardStream>, Status> {
-        let local = self.admit_member(&request)?;
-        Ok(responses(
-            local
-                .forward(requests(request))
-                .await
-                .map_err(|error| self.status(error))?,
-        ))
-    }
-
-    async fn snapshot(
-        &self,
-        request: Request<Streaming<SnapshotRequest>>,
-    ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let local = self.admit(&request)?;
-        Ok(responses(
-            local
-                .snapshot(requests(request))
-                .await
-                .map_err(|error| self.status(error))?,
-        ))
-    }
-
-    async fn members(
-        &self,
-        _: Request<MembersRequest>,
-    ) -> Result<Response<MembersResponse>, Status> {
-        Ok(Response::new(MembersResponse {
-            cluster_id: self.cluster_id,
-            members: self.addresses.members(),
-            // A starting member does not know it yet. The joining member then learns it in its first handshake.
-            feature_level: self
-                .inbound
-                .local_member()
-                .map_or(0, |local_member| local_member.feature_level()),
-        }))
-    }
+            async fn members(&self, _: Request<MembersRequest>) -> Result<Response<MembersResponse>, Status> {
+                Ok(Response::new(MembersResponse {
+                    cluster_id: self.cluster_id,
+                    members: self.addresses.members(),
+                    // A starting member does not know it yet. The joining member then learns it in its first handshake.
+                    feature_level: self.inbound.local_member().map_or(0, |member| member.feature_level()),
+                }))
+            }
+        }
+    };
 }
+with_rpcs!(serve);

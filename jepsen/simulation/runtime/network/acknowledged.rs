@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use futures_util::{FutureExt, StreamExt};
+use futures_util::{FutureExt, StreamExt, TryFutureExt};
 use holdfast_net::BoxFuture;
 use holdfast_proto::peer::append_response::Result as AppendResult;
 use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
-    HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
-    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse, snapshot_response,
+    AppendRequest, AppendResponse, SnapshotRequest, SnapshotResponse, VoteRequest, VoteResponse,
+    snapshot_response,
 };
-use holdfast_store::simulation::{Peer, PeerError, RequestStream, ResponseStream};
+use holdfast_store::simulation::{
+    Peer, PeerError, Request, RequestStream, Response, ResponseStream,
+};
 use parking_lot::Mutex;
 
 /// What a member has acknowledged, and must therefore have persisted.
@@ -70,10 +70,19 @@ pub(super) struct RecordingPeer {
 }
 
 impl Peer for RecordingPeer {
-    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
-        self.local.hello(request)
+    fn call(&self, request: Request) -> BoxFuture<Result<Response, PeerError>> {
+        match request {
+            Request::Append(requests) => self.append(requests).map_ok(Response::Append).boxed(),
+            Request::Vote(request) => self.vote(request).map_ok(Response::Vote).boxed(),
+            Request::Snapshot(requests) => {
+                self.snapshot(requests).map_ok(Response::Snapshot).boxed()
+            }
+            request => self.local.call(request),
+        }
     }
+}
 
+impl RecordingPeer {
     fn append(
         &self,
         requests: RequestStream<AppendRequest>,
@@ -121,39 +130,6 @@ impl Peer for RecordingPeer {
                 acknowledged_states.voted(member, vote);
             }
         }))
-    }
-
-    fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
-        self.local.transfer_leader(request)
-    }
-
-    fn read_index(
-        &self,
-        request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
-        self.local.read_index(request)
-    }
-
-    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
-        self.local.term(request)
-    }
-
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
-        self.local.hash(request)
-    }
-
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
-        self.local.leases(request)
-    }
-
-    fn forward(
-        &self,
-        requests: RequestStream<ForwardRequest>,
-    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
-        self.local.forward(requests)
     }
 
     fn snapshot(

@@ -22,16 +22,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Abortable, Either, select};
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, HandshakeRequest,
-    HandshakeResponse, HashRequest, HashResponse, LeasesRequest, LeasesResponse, ReadIndexRequest,
-    ReadIndexResponse, SnapshotRequest, SnapshotResponse, TermRequest, TermResponse,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
-};
 use holdfast_store::simulation::{
-    Handshaker, Inbound, Peer, PeerError, RequestStream, ResponseStream, Transport,
+    Handshaker, Inbound, Peer, PeerError, Request, RequestStream, Response, ResponseStream,
+    Transport,
 };
 use openraft_rt::{AsyncRuntime, Instant, Watch, WatchReceiver, WatchSender};
 use parking_lot::Mutex;
@@ -494,7 +489,7 @@ impl Link {
         } = &*self.handshakes;
         if incarnations.lock().get(&self.to) != Some(&connection.incarnation) {
             let handshake = handshaker.begin(self.to)?;
-            let reply = match self.hello(handshake.request()).await {
+            let reply = match <dyn Peer>::hello(self, handshake.request()).await {
                 Err(error @ PeerError::Removed(_)) => {
                     handshake.rejected_as_removed();
                     return Err(error);
@@ -852,68 +847,44 @@ fn incoming<T: Send + 'static>(
 }
 
 impl Peer for Link {
-    fn hello(&self, request: HandshakeRequest) -> BoxFuture<Result<HandshakeResponse, PeerError>> {
-        let link = self.clone();
-        Box::pin(async move {
-            let reached = link.reach().await?;
-            let call = link.unary_on(reached, request, true, |local, request| {
-                local.hello(request)
-            });
-            call.await
-        })
-    }
-
-    fn append(
-        &self,
-        requests: RequestStream<AppendRequest>,
-    ) -> BoxFuture<Result<ResponseStream<AppendResponse>, PeerError>> {
-        self.network.count_stream(self.from, self.to);
-        self.open(requests, |local, requests| local.append(requests))
-    }
-
-    fn vote(&self, request: VoteRequest) -> BoxFuture<Result<VoteResponse, PeerError>> {
-        self.unary(request, true, |local, request| local.vote(request))
-    }
-
-    fn transfer_leader(
-        &self,
-        request: TransferLeaderRequest,
-    ) -> BoxFuture<Result<TransferLeaderResponse, PeerError>> {
-        self.unary(request, false, |local, request| {
-            local.transfer_leader(request)
-        })
-    }
-
-    fn read_index(
-        &self,
-        request: ReadIndexRequest,
-    ) -> BoxFuture<Result<ReadIndexResponse, PeerError>> {
-        self.unary(request, true, |local, request| local.read_index(request))
-    }
-
-    fn term(&self, request: TermRequest) -> BoxFuture<Result<TermResponse, PeerError>> {
-        self.unary(request, true, |local, request| local.term(request))
-    }
-
-    fn hash(&self, request: HashRequest) -> BoxFuture<Result<HashResponse, PeerError>> {
-        self.unary(request, true, |local, request| local.hash(request))
-    }
-
-    fn leases(&self, request: LeasesRequest) -> BoxFuture<Result<LeasesResponse, PeerError>> {
-        self.unary(request, true, |local, request| local.leases(request))
-    }
-
-    fn forward(
-        &self,
-        requests: RequestStream<ForwardRequest>,
-    ) -> BoxFuture<Result<ResponseStream<ForwardResponse>, PeerError>> {
-        self.open(requests, |local, requests| local.forward(requests))
-    }
-
-    fn snapshot(
-        &self,
-        requests: RequestStream<SnapshotRequest>,
-    ) -> BoxFuture<Result<ResponseStream<SnapshotResponse>, PeerError>> {
-        self.open(requests, |local, requests| local.snapshot(requests))
+    fn call(&self, request: Request) -> BoxFuture<Result<Response, PeerError>> {
+        macro_rules! unary {
+            ($name:ident, $request:ident, $may_duplicate:literal) => {
+                self.unary($request, $may_duplicate, |local, request| {
+                    local.call(Request::$name(request))
+                })
+            };
+        }
+        macro_rules! open {
+            ($name:ident, $method:ident, $requests:ident) => {
+                self.open($requests, |local, requests| local.$method(requests).boxed())
+                    .map_ok(Response::$name)
+                    .boxed()
+            };
+        }
+        match request {
+            Request::Hello(request) => {
+                let (link, hello) = (self.clone(), |local: Arc<dyn Peer>, request| {
+                    local.call(Request::Hello(request))
+                });
+                Box::pin(async move {
+                    link.unary_on(link.reach().await?, request, true, hello)
+                        .await
+                })
+            }
+            Request::Vote(request) => unary!(Vote, request, true),
+            Request::TransferLeader(request) => unary!(TransferLeader, request, false),
+            Request::ReadIndex(request) => unary!(ReadIndex, request, true),
+            Request::Term(request) => unary!(Term, request, true),
+            Request::Hash(request) => unary!(Hash, request, true),
+            Request::Health(request) => unary!(Health, request, true),
+            Request::Leases(request) => unary!(Leases, request, true),
+            Request::Append(requests) => {
+                self.network.count_stream(self.from, self.to);
+                open!(Append, append, requests)
+            }
+            Request::Forward(requests) => open!(Forward, forward, requests),
+            Request::Snapshot(requests) => open!(Snapshot, snapshot, requests),
+        }
     }
 }

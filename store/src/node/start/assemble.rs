@@ -345,7 +345,9 @@ pub(super) async fn start<R: AsyncRuntime>(
         corruption_checker: corruption_checker.clone(),
         runtime: runtime.clone(),
     };
-    options.inbound.open(Arc::new(service), local_state);
+    options
+        .inbound
+        .open(Arc::new(Arc::new(service)), local_state);
     let voters = match options.bootstrap_mode {
         BootstrapMode::New(voters) => Some(voters),
         BootstrapMode::Join => None,
