@@ -137,9 +137,7 @@ impl Opened {
         let metrics = Arc::new(Metrics::new());
         metrics.set_member(member_id);
         metrics.quota_bytes.set(config.quota_backend_bytes);
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let supervisor = Supervisor::new(storage.quarantine());
-        let exec: Arc<dyn WorkerExecutor> = Arc::new(ThreadExecutor::new(supervisor.clone()));
         let write_gate = Arc::new(WriteGate {
             quota: Quota::new(config.quota_backend_bytes),
             reclaim: matches!(config.auto_compaction, Some(Retention::WithinQuota(_)))
@@ -156,14 +154,14 @@ impl Opened {
             files,
         )?;
         let services = Services {
-            metrics: metrics.clone(),
+            metrics,
             write_gate: write_gate.clone(),
-            clock: clock.clone(),
-            exec: exec.clone(),
-            supervisor: supervisor.clone(),
+            clock: Arc::new(SystemClock::default()),
+            exec: Arc::new(ThreadExecutor::new(supervisor.clone())),
+            supervisor,
         };
-        let (node, raft_thread, wal, closed) =
-            start_node(&config, files, &storage, peers, services, cancelled)?;
+        let started = start_node(&config, files, &storage, peers, &services, cancelled);
+        let (node, raft_thread, wal, closed) = started.inspect_err(|_| services.exec.join())?;
         let runtime = raft_thread.runtime().clone();
         let targets = monitor_targets(&config, &storage, &node, write_gate.clone(), &wal);
         let mut owner = Owner {
@@ -173,20 +171,20 @@ impl Opened {
             _lock: DirectoryLock(Some((closed, storage))),
         };
         // Declared after `owner`, so that an early return releases the database before `owner` waits for that.
-        let (node, wal, metrics) = (node, wal, metrics);
+        let (node, wal, services) = (node, wal, services);
         let monitor = disk_monitor::Monitor::new(write_gate.space.clone(), targets)?;
-        exec.start("disk-space", Box::new(monitor));
-        gauges::register(&metrics, &node, wal.clone(), &config);
+        services.exec.start("disk-space", Box::new(monitor));
+        gauges::register(&services.metrics, &node, wal.clone(), &config);
         if config.scrub_rate > 0 {
             let (scrub, handle) = Scrub::new(
                 node.reader().clone(),
                 wal,
-                metrics,
-                clock,
+                services.metrics,
+                services.clock,
                 config.scrub_rate,
-                supervisor,
+                services.supervisor,
             );
-            exec.start("scrub", Box::new(scrub));
+            services.exec.start("scrub", Box::new(scrub));
             owner.scrub = Some(handle);
         }
         let status = node.status();
@@ -314,17 +312,10 @@ fn start_node(
     files: OpenFiles,
     storage: &MemberStorage,
     peers: Peers,
-    services: Services,
+    services: &Services,
     cancelled: Arc<AtomicBool>,
 ) -> Result<(Store, RaftThread, Wal, Closed), StartError> {
-    let Services {
-        metrics,
-        write_gate,
-        clock,
-        exec,
-        supervisor,
-    } = services;
-    let (metrics, write_gate) = (&metrics, &write_gate);
+    let (metrics, write_gate) = (&services.metrics, &services.write_gate);
     let Identity {
         cluster_id,
         member_id,
@@ -364,7 +355,7 @@ fn start_node(
         storage.wal.clone(),
         metrics.clone(),
         write_gate.clone(),
-        clock.clone(),
+        services.clock.clone(),
     );
     let wal_options = WalOptions {
         segment_bytes: storage.log_bytes,
@@ -414,9 +405,9 @@ fn start_node(
         databases: Arc::new(databases),
         metrics: metrics.clone(),
         write_gate: write_gate.clone(),
-        exec,
-        supervisor,
-        clock,
+        exec: services.exec.clone(),
+        supervisor: services.supervisor.clone(),
+        clock: services.clock.clone(),
     };
     let (node, raft_thread) = RaftThread::spawn(config.clone(), options, peers.listen, cancelled)?;
     Ok((node, raft_thread, wal, closed))

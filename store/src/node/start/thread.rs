@@ -28,18 +28,8 @@ pub(crate) struct RaftThread {
 impl RaftThread {
     /// Starts a node, and blocks until it is serving. `listen` runs on the new runtime first.
     ///
-    /// After an error, the thread and all workers have ended.
+    /// After an error, the thread has ended, and the caller must join the workers.
     pub(crate) fn spawn(
-        config: Config,
-        options: Environment,
-        listen: impl FnOnce() -> io::Result<()> + Send + 'static,
-        cancelled: Arc<AtomicBool>,
-    ) -> Result<(Store, Self), StartError> {
-        let exec = options.exec.clone();
-        Self::try_spawn(config, options, listen, cancelled).inspect_err(|_| exec.join())
-    }
-
-    fn try_spawn(
         config: Config,
         options: Environment,
         listen: impl FnOnce() -> io::Result<()> + Send + 'static,
