@@ -209,7 +209,9 @@ impl World {
                 let renewed = node
                     .keep_alive(&RequestContext::new(TIMEOUT), vec![lease])
                     .await;
-                let ttl = node.lease_time_to_live(lease).await;
+                let ttl = node
+                    .lease_time_to_live(&RequestContext::new(TIMEOUT), lease)
+                    .await;
                 match (renewed.as_deref(), &ttl, since.elapsed()) {
                     (Ok([KeepAliveResult::Ttl(LEASE_TTL)]), Ok(Some(_)), took)
                         if took <= MAX_LATENCY =>

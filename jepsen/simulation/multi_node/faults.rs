@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
+use crate::node::environment::STALLED;
 use crate::runtime::SimRng;
 use crate::runtime::network::LinkQuality;
 
@@ -43,6 +44,12 @@ pub(super) enum Fault {
         apply: u64,
         time: Duration,
     },
+    /// Each sync takes this many milliseconds.
+    SlowSyncs {
+        host: usize,
+        sync_ms: u64,
+        time: Duration,
+    },
     /// These links are cut.
     Cut { links: Vec<Link>, time: Duration },
     /// These links are repeatedly cut and healed.
@@ -77,7 +84,7 @@ fn both(a: u64, b: u64) -> [Link; 2] {
     [(a, b), (b, a)]
 }
 
-fn shuffled(rng: &mut SimRng, mut values: Vec<usize>) -> Vec<usize> {
+pub(super) fn shuffled(rng: &mut SimRng, mut values: Vec<usize>) -> Vec<usize> {
     for at in (1..values.len()).rev() {
         values.swap(at, rng.random_range(0..=at));
     }
@@ -85,7 +92,7 @@ fn shuffled(rng: &mut SimRng, mut values: Vec<usize>) -> Vec<usize> {
 }
 
 /// Returns all links between two sets of members, in both directions.
-fn between(one: &[u64], other: &[u64]) -> Vec<Link> {
+pub(super) fn between(one: &[u64], other: &[u64]) -> Vec<Link> {
     let pairs = one.iter().flat_map(|&a| other.iter().map(move |&b| (a, b)));
     pairs.flat_map(|(a, b)| both(a, b)).collect()
 }
@@ -226,7 +233,12 @@ impl Fault {
                 host,
                 time: time(rng),
             },
-            55..61 => {
+            55..57 => Fault::SlowSyncs {
+                host,
+                sync_ms: STALLED,
+                time: time(rng),
+            },
+            57..61 => {
                 let max_delay_ms = 1 << rng.random_range(3..11);
                 let (log, apply) = match rng.random_range(0..4) {
                     0 => (0, max_delay_ms),

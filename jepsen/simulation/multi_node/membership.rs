@@ -31,8 +31,7 @@ pub(crate) fn run(plan: Plan) -> Result<Report, Violation> {
     world.purges_log = true;
     world.heal()?;
     world.recover()?;
-    let members = world.ids.iter().map(|&id| member(id)).collect();
-    world.change(&Change::Bootstrap(Bootstrap { members }))?;
+    world.bootstrap_members()?;
     // A third of the runs first shrink the cluster to one member.
     let shrinks = plan.seed.is_multiple_of(3);
     for _ in 0..world.rng.random_range(2..6) {
@@ -64,8 +63,7 @@ pub(crate) fn replace(plan: Plan) -> Result<Report, Violation> {
     world.purges_log = true;
     world.heal()?;
     world.recover()?;
-    let members = world.ids.iter().map(|&id| member(id)).collect();
-    world.change(&Change::Bootstrap(Bootstrap { members }))?;
+    world.bootstrap_members()?;
     world.add_member()?;
     let new = world.ids[3];
     let links = Vec::from_iter(world.ids[..3].iter().flat_map(|&id| [(id, new), (new, id)]));
@@ -120,6 +118,22 @@ impl World {
         (0..self.hosts.len()).filter(stays).collect()
     }
 
+    pub(super) fn bootstrap_members(&mut self) -> Result<(), Violation> {
+        let members = self.ids.iter().map(|&id| member(id)).collect();
+        self.change(&Change::Bootstrap(Bootstrap { members }))
+            .map(drop)
+    }
+
+    /// Requests a removal, and does not wait for it.
+    pub(super) fn begin_removal(&mut self, host: usize) {
+        self.hosts[host].role = Role::Leaving;
+        let change = Change::Remove(Remove { id: self.ids[host] });
+        self.spawn_client((host + 1) % self.hosts.len(), async |node, ctx, _| {
+            drop(node.change_members(&ctx, change).await);
+            Ok(())
+        });
+    }
+
     fn expect_write(&mut self, host: usize) -> Result<(), Violation> {
         let deadline = self.simulation.now() + CHANGE_TIMEOUT;
         let (written, mut is_probing) = (Arc::new(AtomicUsize::new(0)), false);
@@ -133,7 +147,7 @@ impl World {
         Ok(())
     }
 
-    fn add_member(&mut self) -> Result<(), Violation> {
+    pub(super) fn add_member(&mut self) -> Result<(), Violation> {
         let id = self.ids[self.ids.len() - 1] + 1;
         self.change(&Change::Add(Add {
             member: Some(member(id)),
@@ -146,7 +160,7 @@ impl World {
         Ok(())
     }
 
-    fn remove_member(&mut self, host: usize) -> Result<(), Violation> {
+    pub(super) fn remove_member(&mut self, host: usize) -> Result<(), Violation> {
         let id = self.hosts[host].id;
         self.hosts[host].role = Role::Leaving;
         let is_acknowledged = self.change(&Change::Remove(Remove { id }))?;
@@ -213,7 +227,7 @@ impl World {
 
     /// Shuts down the removed members that do not stop themselves in time. A member that was down may know none of the
     /// current members.
-    fn wait_for_removed_members(&mut self) -> Result<(), Violation> {
+    pub(super) fn wait_for_removed_members(&mut self) -> Result<(), Violation> {
         let deadline = self.simulation.now() + CHANGE_TIMEOUT;
         while let Some(host) = self
             .hosts

@@ -30,17 +30,19 @@
 //! hold the same state, and leases that are not renewed must have expired.
 //!
 //! `faults` generates the faults, `nemesis` injects them, `lifecycle` manages the members' processes, and `recovery`
-//! runs the final phase. `data_loss`, `latency`, `stale_leader` and `membership` are separate scenarios.
+//! runs the final phase. The other modules are separate scenarios.
 //!
 //! A run is a function of its [`Plan`]: equal plans produce equal [`Report`]s, including the trace. The tests are in
 //! `jepsen/simulation/tests/multi_node.rs`.
 
 pub(crate) mod data_loss;
+pub(crate) mod failover;
 mod faults;
 mod invariants;
 pub(crate) mod latency;
 mod leases;
 mod lifecycle;
+pub(crate) mod liveness;
 pub(crate) mod membership;
 mod nemesis;
 mod recovery;
@@ -575,6 +577,7 @@ impl World {
             }
             Event::FastDisk(host) => {
                 self.hosts[host].tasks.slow_down(0, 0);
+                self.hosts[host].tasks.set_sync_ms(0);
             }
             Event::PowerLossDuringIo(host, group) => {
                 if self.is_current_incarnation(host, group) {

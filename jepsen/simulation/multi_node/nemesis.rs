@@ -81,6 +81,15 @@ impl World {
                 self.hosts[host].tasks.slow_down(log, apply);
                 self.at(time, Event::FastDisk(host));
             }
+            Fault::SlowSyncs {
+                host,
+                sync_ms,
+                time,
+            } => {
+                self.coverage.slow_disks += 1;
+                self.hosts[host].tasks.set_sync_ms(sync_ms);
+                self.at(time, Event::FastDisk(host));
+            }
             Fault::Cut { links, time } => {
                 self.coverage.partitions += 1;
                 self.cut(&links);

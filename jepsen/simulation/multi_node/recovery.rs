@@ -13,7 +13,7 @@ use super::faults::{self, CrashKind};
 use super::{Event, Host, Incarnation, QUIESCE_TIMEOUT, RECOVERY_TIMEOUT, World, violation};
 use crate::checker::{Operation, Violation};
 use crate::node::clients::{self, Client};
-use crate::runtime::Simulation;
+use crate::runtime::{Simulation, TaskGroup};
 
 impl World {
     /// Stops injecting faults and heals the active ones.
@@ -120,30 +120,50 @@ impl World {
         Ok(())
     }
 
-    /// Spawns a task that writes to a member until it succeeds. Returns false if the member is not serving yet.
-    pub(super) fn probe(&mut self, host: usize, written: &Arc<AtomicUsize>) -> bool {
-        let Host {
-            max_served,
-            incarnation:
-                Some(Incarnation {
-                    node: Some(node),
-                    group,
-                    ..
-                }),
-            ..
-        } = &self.hosts[host]
-        else {
-            return false;
-        };
+    /// Returns a client of a member, and the group in which it must run. Returns `None` if the member is not serving.
+    pub(super) fn client(&self, host: usize, timeout: Duration) -> Option<(Client, TaskGroup)> {
+        let incarnation = self.hosts[host].incarnation.as_ref()?;
         let client = Client {
-            node: node.clone(),
+            node: incarnation.node.clone()?,
             shared: Arc::clone(&self.shared),
-            max_served: Arc::clone(max_served),
-            timeout: Duration::from_millis(500),
+            max_served: Arc::clone(&self.hosts[host].max_served),
+            timeout,
             pause: 0..=0,
             never_cancels: true,
         };
-        let group = *group;
+        Some((client, incarnation.group))
+    }
+
+    /// Spawns a task that performs an operation once on a member, and passes on whether it succeeded.
+    pub(super) fn call_once(
+        &self,
+        host: usize,
+        operation: Operation,
+        timeout: Duration,
+        done: impl FnOnce(bool) + Send + 'static,
+    ) {
+        match self.client(host, timeout) {
+            Some((client, group)) => drop(self.simulation.spawn_in(group, async move {
+                done(client.call(operation, false).await == Some(true));
+            })),
+            None => done(false),
+        }
+    }
+
+    /// Returns a put whose value is unique in this run.
+    pub(super) fn unique_put(&mut self) -> Operation {
+        self.probes += 1;
+        Operation::Put {
+            key: Bytes::from_static(b"key/probe"),
+            value: format!("put {}", self.probes).into(),
+        }
+    }
+
+    /// Spawns a task that writes to a member until it succeeds. Returns false if the member is not serving yet.
+    pub(super) fn probe(&mut self, host: usize, written: &Arc<AtomicUsize>) -> bool {
+        let Some((client, group)) = self.client(host, Duration::from_millis(500)) else {
+            return false;
+        };
         let written = Arc::clone(written);
         let first = self.probes;
         self.probes += 1_000_000;

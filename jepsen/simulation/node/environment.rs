@@ -18,13 +18,23 @@ use crate::runtime::{SimInstant, SimRng, Simulation};
 pub(crate) struct SimExec {
     max_log_delay_ms: Arc<AtomicU64>,
     max_apply_delay_ms: Arc<AtomicU64>,
+    /// The duration of each sync, in milliseconds.
+    sync_ms: Arc<AtomicU64>,
 }
+
+/// The duration of the syncs of a stalled disk. They end when that is changed.
+pub(crate) const STALLED: u64 = u64::MAX;
 
 impl SimExec {
     /// Sets the maximum extra delay of the WAL writer and of apply, in milliseconds.
     pub(crate) fn slow_down(&self, log: u64, apply: u64) {
         self.max_log_delay_ms.store(log, Ordering::Relaxed);
         self.max_apply_delay_ms.store(apply, Ordering::Relaxed);
+    }
+
+    /// Sets the duration of each sync, in milliseconds.
+    pub(crate) fn set_sync_ms(&self, sync_ms: u64) {
+        self.sync_ms.store(sync_ms, Ordering::Relaxed);
     }
 }
 
@@ -35,14 +45,29 @@ impl WorkerExecutor for SimExec {
             "apply" => Arc::clone(&self.max_apply_delay_ms),
             _ => Arc::default(),
         };
-        drop(Simulation::spawn(run(name, worker, max_delay_ms)));
+        drop(Simulation::spawn(run(
+            name,
+            worker,
+            max_delay_ms,
+            Arc::clone(&self.sync_ms),
+        )));
     }
 
     /// A task cannot block on another. To stop a node, run the simulation until it is idle.
     fn join(&self) {}
 }
 
-async fn run(name: &'static str, worker: Box<dyn BackgroundWorker>, max_delay_ms: Arc<AtomicU64>) {
+async fn run(
+    name: &'static str,
+    worker: Box<dyn BackgroundWorker>,
+    max_delay_ms: Arc<AtomicU64>,
+    sync_ms: Arc<AtomicU64>,
+) {
+    let syncs_per_step = match name {
+        "wal" | "flush" => 1,
+        "peer-progress" => 3,
+        _ => 0,
+    };
     let mut rng = Simulation::thread_rng();
     let worker = Arc::new(Mutex::new(worker));
     loop {
@@ -50,6 +75,16 @@ async fn run(name: &'static str, worker: Box<dyn BackgroundWorker>, max_delay_ms
         Simulation::until(move || waiting.lock().has_work()).await;
         let delay_ms = rng.random_range(0..=max_delay_ms.load(Ordering::Relaxed));
         Simulation::sleep(latency(name, &mut rng) + Duration::from_millis(delay_ms)).await;
+        for _ in 0..syncs_per_step {
+            match sync_ms.load(Ordering::Relaxed) {
+                0 => {}
+                STALLED => {
+                    let sync_ms = Arc::clone(&sync_ms);
+                    Simulation::until(move || sync_ms.load(Ordering::Relaxed) != STALLED).await;
+                }
+                sync_ms => Simulation::sleep(Duration::from_millis(sync_ms)).await,
+            }
+        }
         worker.lock().step();
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use crate::checker::Violation;
 use crate::multi_node::latency::{self, Request};
 use crate::multi_node::{
-    Plan, Report, membership, run, run_slow, run_with_rejections, stale_leader,
+    Plan, Report, failover, liveness, membership, run, run_slow, run_with_rejections, stale_leader,
 };
 use holdfast_testkit::{from_env, repetitions, seed, seeds};
 
@@ -133,6 +133,38 @@ fn members_are_added_and_removed_under_faults() {
 #[test]
 fn replacing_a_member_keeps_the_quorum() {
     run_seeds("replacing_a_member", membership::replace);
+}
+
+#[test]
+fn a_slow_majority_commits_despite_a_failed_minority() {
+    run_seeds("a_slow_majority", liveness::run);
+}
+
+#[test]
+fn clients_do_not_notice_the_failure_of_another_member() {
+    run_seeds("clients_do_not_notice", failover::run);
+}
+
+#[test]
+fn writes_on_broken_streams_succeed_once() {
+    run_seeds("writes_on_broken_streams", failover::broken_streams);
+}
+
+#[test]
+fn a_delayed_write_is_not_appended_in_a_later_term() {
+    run_seeds("a_delayed_write", failover::delayed_forward);
+}
+
+#[test]
+fn a_write_within_a_snapshot_is_not_repeated() {
+    let total = run_seeds(
+        "a_write_within_a_snapshot",
+        failover::write_within_a_snapshot,
+    );
+    assert!(
+        total.runs < SEEDS || total.counters["snapshots"] > 0,
+        "{total:?}"
+    );
 }
 
 /// A 50 ms delay between all members slows a healthy cluster down, but must have no other effect.

@@ -17,7 +17,7 @@ use holdfast_state::CommandResponse;
 use holdfast_state::auth::Access;
 use holdfast_store::Store;
 use holdfast_store::auth::Caller;
-use holdfast_store::request::{KeepAliveResult, NodeError, RequestContext};
+use holdfast_store::request::{KeepAliveResult, RequestContext};
 use prost::Message as _;
 
 use crate::grpc::codec::InboundBody;
@@ -37,9 +37,6 @@ const RENEW_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// How long a batch of keep-alives waits for one that is still pending.
 const MAX_BATCH_DELAY: Duration = Duration::from_millis(200);
-
-/// The delay between retries while there is no leader.
-const NO_LEADER_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Handles `LeaseGrant`.
 pub(crate) async fn grant(
@@ -79,14 +76,7 @@ pub(crate) async fn time_to_live(
     let store = &service.store;
     let id = request.id;
     store.authorize(&context.ctx, Access::Authenticated).await?;
-    let lifetime = loop {
-        match store.lease_time_to_live(id).await {
-            Err(NodeError::NoLeader) if context.remaining() > NO_LEADER_RETRY_INTERVAL => {
-                tokio::time::sleep(NO_LEADER_RETRY_INTERVAL).await
-            }
-            response => break response?,
-        }
-    };
+    let lifetime = store.lease_time_to_live(&context.ctx, id).await?;
     let mut response = LeaseTimeToLiveResponse {
         id,
         ttl: -1,

@@ -20,11 +20,11 @@ pub(crate) use self::worker::{ApplyHandle, ApplyJob, ApplyWorker, Outputs, Snaps
 pub(crate) trait Observer: Send {
     fn leases_changed(&self, changes: &[LeaseChange]);
 
-    /// The entries up to `index` are applied, with these results of their commands.
-    fn applied(&self, index: u64, results: Vec<CommandResult>);
+    /// The entries up to `last` are applied, with these results of their commands.
+    fn applied(&self, last: LogId, results: Vec<CommandResult>);
 
-    /// A snapshot that ends at `index` is installed. Which commands it includes is unknown.
-    fn snapshot_installed(&self, index: u64);
+    /// A snapshot that ends at `last` is installed. Which commands it includes is unknown.
+    fn snapshot_installed(&self, last: LogId);
 }
 
 /// How far the apply worker has got. Only that worker changes it.

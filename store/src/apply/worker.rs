@@ -9,7 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use holdfast_state::snapshot::Received;
-use holdfast_state::{Auth, Entry, Reader, SnapshotMeta, StateEngine, StateMachine, StoreError};
+use holdfast_state::{
+    Auth, Entry, LogId, Reader, SnapshotMeta, StateEngine, StateMachine, StoreError,
+};
 use tokio::sync::oneshot;
 
 use super::{Applied, Observer};
@@ -191,22 +193,22 @@ impl ApplyWorker {
         // Do this before the change is visible: a client that has revoked a permission may rely on the affected watches
         // being cancelled.
         self.check_auth_changes();
-        let index = self.publish_applied();
+        let last = self.publish_applied();
         self.log_feature_level();
         self.notify_gc();
         self.outputs
             .applied
             .commands
             .fetch_add(outcome.results.len() as u64, Ordering::Relaxed);
-        self.outputs.observer.applied(index, outcome.results);
+        self.outputs.observer.applied(last, outcome.results);
         if !outcome.changes.is_empty() {
             self.outputs.hub.publish(outcome.changes);
         }
         Ok(())
     }
 
-    /// Publishes the applied log ID, and returns its index.
-    fn publish_applied(&self) -> u64 {
+    /// Publishes the applied log ID, and returns it.
+    fn publish_applied(&self) -> LogId {
         let (applied, view) = (&self.outputs.applied, self.reader.view());
         let is_learner = view
             .members
@@ -214,7 +216,7 @@ impl ApplyWorker {
             .is_some_and(|member| member.is_learner);
         applied.is_learner.store(is_learner, Ordering::Relaxed);
         applied.set(self.machine.applied(), self.machine.membership());
-        applied.index()
+        self.machine.applied().unwrap_or_default()
     }
 
     fn log_feature_level(&mut self) {
@@ -276,13 +278,13 @@ impl ApplyWorker {
         self.outputs.hub.jumped(revision);
         // Nor does it include the tokens issued in the skipped entries. Clients authenticate again.
         self.outputs.sessions.clear();
-        let index = self.publish_applied();
+        let last = self.publish_applied();
         self.log_feature_level();
         // Notify garbage collection even if the revision is unchanged: it may not have finished in this database.
         self.compacted = -1;
         self.notify_gc();
         self.is_warming = true;
-        self.outputs.observer.snapshot_installed(index);
+        self.outputs.observer.snapshot_installed(last);
         Ok(())
     }
 

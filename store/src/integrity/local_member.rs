@@ -7,7 +7,7 @@ use holdfast_state::Reader;
 use holdfast_state::wal::Wal;
 
 use crate::apply::Applied;
-use crate::leadership::{Connectivity, Leadership};
+use crate::leadership::Leadership;
 use crate::membership::{REMOVED_MESSAGE, may_vote};
 use crate::proposal::Origin;
 use crate::raft::Raft;
@@ -26,7 +26,6 @@ pub(crate) struct LocalState {
     pub(crate) wal: Wal,
     pub(crate) raft: Raft,
     pub(crate) leadership: Arc<Leadership>,
-    pub(crate) connectivity: Arc<Connectivity>,
     pub(crate) write_gate: Arc<WriteGate>,
     pub(crate) runtime: Runtime,
 }
@@ -67,12 +66,8 @@ impl LocalState {
             leader_term: if is_leader { local_vote.term } else { 0 },
             applied_term: applied_term.unwrap_or(0),
             applied: self.applied(),
-            disk_unhealthy: self
-                .write_gate
-                .step_down_reason(self.runtime.now())
-                .is_some(),
+            disk_unhealthy: self.write_gate.is_disk_full(),
             feature_level: self.feature_level(),
-            unreachable_leader: self.connectivity.unreachable_leader(),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The leader's view of its peers: which ones respond, and how far their logs match. Followers request it from the
 //! leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,8 @@ use parking_lot::Mutex;
 
 use super::Leadership;
 use crate::raft::Raft;
-use crate::transport::Transport;
+use crate::transport::{PeerError, Transport};
 use crate::types::{LeaderView, NodeError, PeerStatus};
-
-/// The timeout for the `Health` RPC.
-const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The health of the other members.
 pub(crate) struct Peers {
@@ -25,8 +22,8 @@ pub(crate) struct Peers {
     transport: Arc<dyn Transport>,
     /// For each peer, the time since which it has been acknowledging this leader's heartbeats.
     connected_since: Mutex<BTreeMap<u64, Duration>>,
-    /// The peers that responded to their last handshake, and reported a healthy disk.
-    healthy: Mutex<BTreeSet<u64>>,
+    /// The peers that responded to their last handshake, and whether each reported a healthy disk.
+    healthy: Mutex<BTreeMap<u64, bool>>,
 }
 
 impl Peers {
@@ -46,17 +43,26 @@ impl Peers {
         }
     }
 
-    /// Records the result of a handshake: whether the peer responded and reported a healthy disk.
-    pub(crate) fn set_healthy(&self, id: u64, is_healthy: bool) {
+    /// Records the result of a handshake: whether the peer reported a healthy disk, if it responded.
+    pub(crate) fn set_healthy(&self, id: u64, is_healthy: Option<bool>) {
         let mut healthy = self.healthy.lock();
         match is_healthy {
-            true => healthy.insert(id),
-            false => healthy.remove(&id),
+            Some(is_healthy) => healthy.insert(id, is_healthy),
+            None => healthy.remove(&id),
         };
     }
 
     pub(super) fn is_healthy(&self, id: u64) -> bool {
-        self.healthy.lock().contains(&id)
+        self.healthy.lock().get(&id) == Some(&true)
+    }
+
+    /// Returns the other voters that did not respond to their last handshake.
+    pub(crate) fn missing(&self) -> Vec<u64> {
+        let (voters, healthy) = (self.raft.config().voters, self.healthy.lock());
+        voters
+            .into_iter()
+            .filter(|id| *id != self.leadership.member_id && !healthy.contains_key(id))
+            .collect()
     }
 
     /// Records which peers respond. Called periodically.
@@ -64,13 +70,9 @@ impl Peers {
     /// As in etcd, a connection's age is that of the transport connection, because the first heartbeat may be
     /// acknowledged long after a member starts serving.
     pub(crate) fn update(&self) {
-        let now = self.leadership.runtime.now();
+        let (now, timeout) = (self.leadership.runtime.now(), self.leadership.timeout());
         let mut responsive = self.raft.followers();
-        responsive.retain(|_, follower| {
-            follower
-                .ack_age
-                .is_some_and(|age| age < self.leadership.timeout)
-        });
+        responsive.retain(|_, follower| follower.ack_age.is_some_and(|age| age < timeout));
         let mut connected_since = self.connected_since.lock();
         connected_since.retain(|id, _| responsive.contains_key(id));
         for id in responsive.into_keys() {
@@ -121,13 +123,21 @@ impl Peers {
 
     /// Fetches the view of the leader, which may be this member. Has no side effects.
     pub(crate) async fn leader_view(&self) -> Result<LeaderView, NodeError> {
-        let leader = self.leadership.leader().ok_or(NodeError::NoLeader)?;
-        let report = if leader == self.leadership.member_id {
-            self.report().ok_or(NodeError::NoLeader)?
-        } else {
-            let rpc = self.transport.control(leader).health(HealthRequest {});
-            self.leadership.call(RPC_TIMEOUT, rpc).await?
+        let fetch = async |leader| match leader == self.leadership.member_id {
+            true => Ok((leader, self.report().ok_or(NodeError::NoLeader)?)),
+            false => Ok((
+                leader,
+                self.transport
+                    .control(leader)
+                    .health(HealthRequest {})
+                    .await
+                    .map_err(PeerError::into_retry)?,
+            )),
         };
+        let (leader, report) = self
+            .leadership
+            .call(self.leadership.timeout(), fetch)
+            .await?;
         let peers = report.peers.iter().map(|peer| PeerStatus {
             id: peer.id,
             is_connected: peer.is_connected,

@@ -1,22 +1,29 @@
-//! Leadership transfer: on request, before a stop, and away from an unhealthy disk.
+//! Leadership transfer: on request, before a stop, and away from a full or lagging disk.
+//!
+//! The leader stops proposing, waits until the transferee has its whole log, and tells it to campaign. It writes nothing
+//! itself. If no new term begins, it resumes.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_proto::peer::{LogId, TermRequest, TransferLeaderRequest, Vote};
 use holdfast_state::Reader;
+use holdfast_state::wal::Wal;
 
 use super::{Leadership, Peers};
-use crate::raft::{Raft, Trigger};
+use crate::raft::Raft;
+use crate::transport::Transport;
 use crate::types::TransferLeaderError;
 
-/// How long a leader waits for the transferee to be elected.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the transferee's progress is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// How long a leader's disk must be full or slow before it transfers leadership.
-const UNHEALTHY_DISK_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// How long a leader's disk must be full before it transfers leadership.
+const FULL_DISK_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The interval between attempts to transfer leadership.
-const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The delay between transfers because of the disk doubles up to this, and starts anew after twice as long.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Transfers leadership.
 #[derive(Clone)]
@@ -24,36 +31,71 @@ pub(crate) struct Transfer {
     leadership: Arc<Leadership>,
     raft: Raft,
     reader: Reader,
-    /// When to transfer because of this member's disk.
-    due_at: Option<Duration>,
+    wal: Wal,
+    transport: Arc<dyn Transport>,
+    full_since: Option<Duration>,
+    /// The time of the last transfer because of the disk, and the delay after it.
+    backoff: Option<(Duration, Duration)>,
+}
+
+/// Keeps the leader from proposing.
+struct Pause<'a>(&'a Leadership);
+
+impl Drop for Pause<'_> {
+    fn drop(&mut self) {
+        self.0.change(|state| state.transfers -= 1);
+    }
 }
 
 impl Transfer {
-    pub(crate) fn new(leadership: Arc<Leadership>, raft: Raft, reader: Reader) -> Self {
+    pub(crate) fn new(
+        leadership: Arc<Leadership>,
+        raft: Raft,
+        reader: Reader,
+        wal: Wal,
+        transport: Arc<dyn Transport>,
+    ) -> Self {
         Self {
             leadership,
             raft,
             reader,
-            due_at: None,
+            wal,
+            transport,
+            full_since: None,
+            backoff: None,
         }
     }
 
-    /// Returns the eligible voter with the highest match index.
-    pub(crate) fn best_transferee(&self, is_eligible: impl Fn(u64) -> bool) -> Option<u64> {
-        let voters = self.raft.config().voters;
-        let followers = self.raft.followers().into_iter();
-        followers
-            .filter(|(id, _)| {
-                *id != self.leadership.member_id && voters.contains(id) && is_eligible(*id)
-            })
-            .max_by_key(|(_, follower)| follower.matched)
-            .map(|(id, _)| id)
+    /// Returns the eligible voters: those with the most entries first, and then those that responded last.
+    pub(crate) fn transferees(&self, is_eligible: impl Fn(u64) -> bool) -> Vec<u64> {
+        let (voters, members) = (
+            self.raft.config().voters,
+            self.reader.view().members.clone(),
+        );
+        let mut followers = Vec::from_iter(self.raft.followers());
+        followers.retain(|&(id, _)| {
+            id != self.leadership.member_id
+                && voters.contains(&id)
+                && !members.is_removed(id)
+                && is_eligible(id)
+        });
+        followers.sort_by_key(|(_, follower)| {
+            (
+                Reverse(follower.matched),
+                follower.ack_age.unwrap_or(Duration::MAX),
+            )
+        });
+        followers.into_iter().map(|(id, _)| id).collect()
     }
 
     /// Transfers leadership to a voter, and waits until it is the leader.
     pub(crate) async fn to(&self, to: u64) -> Result<(), TransferLeaderError> {
-        let (leadership, runtime) = (&self.leadership, &self.leadership.runtime);
-        if !leadership.is_leader() {
+        let (leadership, runtime, route) = (
+            &self.leadership,
+            &self.leadership.runtime,
+            self.leadership.route(),
+        );
+        if route.leader != Some(leadership.member_id) {
             return Err(TransferLeaderError::NotLeader);
         }
         if to == leadership.member_id {
@@ -62,57 +104,113 @@ impl Transfer {
         if !self.raft.config().voters.contains(&to) {
             return Err(TransferLeaderError::BadTransferee);
         }
-        self.raft.trigger(Trigger::TransferLeader(to)).await;
-        let until = runtime.now() + TRANSFER_TIMEOUT;
-        while leadership.leader() != Some(to) {
-            if runtime.now() >= until {
-                return Err(TransferLeaderError::Timeout);
+        // Writes do not pause for a member that is down.
+        let (link, timeout) = (self.transport.control(to), leadership.timeout());
+        let response = runtime
+            .timeout(timeout / 2, link.term(TermRequest {}))
+            .await;
+        response
+            .and_then(Result::ok)
+            .ok_or(TransferLeaderError::Timeout)?;
+        let hand_over = async {
+            leadership.change(|state| state.transfers += 1);
+            let _pause = Pause(leadership);
+            let last = loop {
+                runtime.sleep(POLL_INTERVAL).await;
+                let (last, matched) = (
+                    self.wal.last(),
+                    self.raft
+                        .followers()
+                        .get(&to)
+                        .and_then(|follower| follower.matched),
+                );
+                if matched >= last.map(|id| id.index) {
+                    break last;
+                }
+            };
+            let request = TransferLeaderRequest {
+                vote: Some(Vote {
+                    term: route.term,
+                    voted_for: leadership.member_id,
+                    committed: true,
+                }),
+                transferee: to,
+                last_log_id: last.map(|id| LogId {
+                    term: id.term,
+                    index: id.index,
+                }),
+            };
+            if link
+                .transfer_leader(request)
+                .await
+                .is_ok_and(|response| response.rejection_reason.is_empty())
+            {
+                std::future::pending::<()>().await;
             }
-            runtime.sleep(Duration::from_millis(2)).await;
-        }
-        Ok(())
+        };
+        runtime
+            .timeout(timeout / 2, leadership.during(route.term, hand_over))
+            .await;
+        let is_elected = || (leadership.leader() == Some(to)).then_some(());
+        runtime
+            .timeout(timeout / 2, leadership.until(is_elected))
+            .await
+            .ok_or(TransferLeaderError::Timeout)
     }
 
-    /// Transfers leadership to another member, if this member is the leader.
+    /// Tries the transferees in turn, as long as this member is the leader.
+    pub(crate) async fn to_any(&self, transferees: Vec<u64>, reason: &str) {
+        for to in transferees {
+            if !self.leadership.is_leader() {
+                return;
+            }
+            tracing::info!(
+                to = format!("{to:x}"),
+                "transferring leadership to another member {reason}"
+            );
+            if let Err(error) = self.to(to).await {
+                tracing::info!(to = format!("{to:x}"), %error, "the leadership transfer was not confirmed");
+            }
+        }
+    }
+
+    /// Transfers leadership to another member, if this member is the leader. If that fails, the others hold an election
+    /// once this member has stopped.
     pub(crate) async fn before_stop(&self) {
-        let members = self.reader.view().members.clone();
-        let to = self.best_transferee(|id| !members.is_removed(id));
-        let Some(to) = to.filter(|_| self.leadership.is_leader()) else {
-            return;
-        };
-        tracing::info!(
-            to = format!("{to:x}"),
-            "transferring leadership to another member before stopping"
-        );
-        // If the transfer fails, the others hold an election once this member has stopped.
-        let _ = self.to(to).await;
+        self.to_any(self.transferees(|_| true), "before stopping")
+            .await;
     }
 
-    /// Transfers leadership if this member's disk has a lasting problem, and another member's is healthy. Called
-    /// periodically.
-    pub(crate) fn check_disk(&mut self, problem: Option<&'static str>, peers: &Peers) {
-        let Some(reason) = problem.filter(|_| self.leadership.is_leader()) else {
-            self.due_at = None;
-            return;
-        };
-        let now = self.leadership.runtime.now();
-        if now < *self.due_at.get_or_insert(now + UNHEALTHY_DISK_GRACE_PERIOD) {
+    /// Transfers leadership if this member's disk is full or lags, and another member's does not. Called periodically.
+    pub(crate) fn check_disk(&mut self, is_full: bool, peers: &Peers) {
+        let (leadership, now) = (&self.leadership, self.leadership.runtime.now());
+        self.full_since =
+            (is_full && leadership.is_leader()).then(|| self.full_since.unwrap_or(now));
+        let is_full = self
+            .full_since
+            .is_some_and(|since| now >= since + FULL_DISK_GRACE_PERIOD);
+        let is_lagging = leadership.is_leader() && leadership.is_disk_lagging();
+        if !is_full && !is_lagging || self.backoff.is_some_and(|(at, delay)| now < at + delay) {
             return;
         }
-        let Some(to) = self.best_transferee(|id| peers.is_healthy(id)) else {
+        let transferees = self.transferees(|id| is_lagging || peers.is_healthy(id));
+        if transferees.is_empty() {
             return;
+        }
+        let delay = match self.backoff {
+            Some((at, delay)) if now < at + 2 * MAX_BACKOFF => (2 * delay).min(MAX_BACKOFF),
+            _ => leadership.election_timeout,
         };
-        self.due_at = Some(now + TRANSFER_RETRY_INTERVAL);
-        tracing::warn!(
-            to = format!("{to:x}"),
-            reason,
-            "transferring leadership to another member"
-        );
+        self.backoff = Some((now, delay));
+        let reason = if is_lagging {
+            "its fsyncs take much longer than those of the other members"
+        } else {
+            "its disk is full"
+        };
+        tracing::warn!(reason, "this member should not lead");
         let transfer = self.clone();
-        self.leadership.runtime.spawn(async move {
-            if let Err(error) = transfer.to(to).await {
-                tracing::warn!(?error, "failed to transfer leadership; will retry");
-            }
-        });
+        leadership
+            .runtime
+            .spawn(async move { transfer.to_any(transferees, "because of the disk").await });
     }
 }

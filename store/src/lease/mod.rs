@@ -31,7 +31,7 @@ use crate::metrics::Metrics;
 use crate::proposal::Proposals;
 use crate::read::ReadQueue;
 use crate::runtime::Runtime;
-use crate::transport::Transport;
+use crate::transport::{PeerError, Transport};
 use crate::types::{KeepAliveResult, LeaseTtlStatus, NodeError};
 
 /// How often to check for expired leases.
@@ -46,11 +46,8 @@ const MAX_CHECKPOINTS_PER_COMMAND: usize = 1_000;
 /// The timeout for the leader's own commands. They are proposed again if still needed.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The delay before a round is retried during a leader change.
+/// The delay before a round is retried that found no leader.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
-
-/// How long a follower waits for the leader's response before it retries.
-const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of keep-alive rounds in flight. Further keep-alives share the next one.
 const MAX_ROUNDS: usize = 32;
@@ -141,7 +138,11 @@ impl Leases {
     async fn run_round(&self, requests: Vec<KeepAlive>) {
         let ids = requests.iter().flat_map(|request| &request.ids);
         let ids: Vec<i64> = ids.copied().collect();
-        match self.renew(&ids).await {
+        match self
+            .leadership
+            .call(self.leadership.timeout(), |leader| self.renew(leader, &ids))
+            .await
+        {
             Err(error) if error != NodeError::Stopped => {
                 let now = self.runtime.now();
                 let (timed_out, rest) = requests
@@ -155,8 +156,7 @@ impl Leases {
         }
     }
 
-    async fn renew(&self, ids: &[i64]) -> Outcome {
-        let leader = self.leadership.leader().ok_or(NodeError::NoLeader)?;
+    async fn renew(&self, leader: u64, ids: &[i64]) -> Outcome {
         if leader == self.leadership.member_id {
             return self.renew_local(ids).await;
         }
@@ -183,9 +183,11 @@ impl Leases {
         leader: u64,
         request: LeasesRequest,
     ) -> Result<LeasesResponse, NodeError> {
-        self.leadership
-            .call(RPC_TIMEOUT, self.transport.control(leader).leases(request))
+        self.transport
+            .control(leader)
+            .leases(request)
             .await
+            .map_err(PeerError::into_retry)
     }
 
     /// Renews leases on the leader.
@@ -193,7 +195,9 @@ impl Leases {
         self.sync_lessor();
         let Some(term) = self.lessor.term() else {
             // The first entry of this leader's term is not applied yet. Wait for it.
-            self.reads.barrier(self.runtime.now(), RPC_TIMEOUT).await?;
+            self.reads
+                .barrier(self.runtime.now(), self.leadership.timeout())
+                .await?;
             return Err(NodeError::NoLeader);
         };
         let now = self.runtime.now();
@@ -201,7 +205,7 @@ impl Leases {
         // The leases must not expire during the leadership confirmation.
         renew();
         if !mutant::is_enabled("renewal-unconfirmed") {
-            self.reads.barrier(now, RPC_TIMEOUT).await?;
+            self.reads.barrier(now, self.leadership.timeout()).await?;
         }
         // A follower may apply a grant or a revoke before the leader does. Only now has the leader applied everything that
         // a client could have observed.
@@ -239,8 +243,21 @@ impl Leases {
     }
 
     /// Returns a lease's remaining TTL according to the leader, or `None` if the lease does not exist.
-    pub(crate) async fn time_to_live(&self, id: i64) -> Result<Option<LeaseTtlStatus>, NodeError> {
-        let leader = self.leadership.leader().ok_or(NodeError::NoLeader)?;
+    pub(crate) async fn time_to_live(
+        &self,
+        id: i64,
+        timeout: Duration,
+    ) -> Result<Option<LeaseTtlStatus>, NodeError> {
+        self.leadership
+            .call(timeout, |leader| self.time_to_live_at(leader, id))
+            .await
+    }
+
+    async fn time_to_live_at(
+        &self,
+        leader: u64,
+        id: i64,
+    ) -> Result<Option<LeaseTtlStatus>, NodeError> {
         if leader == self.leadership.member_id {
             return self.time_to_live_local(id).await;
         }
@@ -256,7 +273,9 @@ impl Leases {
     }
 
     async fn time_to_live_local(&self, id: i64) -> Result<Option<LeaseTtlStatus>, NodeError> {
-        self.reads.barrier(self.runtime.now(), RPC_TIMEOUT).await?;
+        self.reads
+            .barrier(self.runtime.now(), self.leadership.timeout())
+            .await?;
         self.sync_lessor();
         let Some(term) = self.lessor.term() else {
             return Err(NodeError::LeaderChanged);

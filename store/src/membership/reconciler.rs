@@ -120,7 +120,7 @@ impl Reconciler {
         if !self.raft.status().is_leader || !config.is_applied {
             return None;
         }
-        if config.is_joint {
+        if config.voter_sets.len() > 1 {
             return Some(ConfigChange::LeaveJoint);
         }
         if !config.members.contains(&local) {
@@ -140,23 +140,19 @@ impl Reconciler {
             // This only speeds the probe up. The heartbeat is sent once this task yields.
             self.raft.trigger(Trigger::Heartbeat).await;
         }
-        probe.take_if(|probe| now - probe.began > self.leadership.timeout.max(MIN_PROBE_TIMEOUT));
+        probe.take_if(|probe| now - probe.began > self.leadership.timeout().max(MIN_PROBE_TIMEOUT));
         let live = self.passed(probe.get_or_insert(Probe {
             began: now,
             index: applied,
             scope,
         }));
         let Some(change) = next_step(&members, &config, &live, local) else {
-            let is_eligible = |id| live.contains(&id) && !members.is_removed(id);
-            if members.is_removed(local)
-                && let Some(to) = self.transfer.best_transferee(is_eligible)
-            {
-                tracing::info!(
-                    to = format!("{to:x}"),
-                    "transferring leadership, because this member was removed"
-                );
+            if members.is_removed(local) {
                 // After a failure, a later iteration tries again.
-                let _ = self.transfer.to(to).await;
+                let transferees = self.transfer.transferees(|id| live.contains(&id));
+                self.transfer
+                    .to_any(transferees, "because this member was removed")
+                    .await;
             }
             return None;
         };
@@ -250,12 +246,7 @@ mod tests {
         learners: &[u64],
         live: &[u64],
     ) -> Option<ConfigChange> {
-        let config = Config {
-            voters: voters.iter().copied().collect(),
-            members: voters.iter().chain(learners).copied().collect(),
-            is_joint: false,
-            is_applied: true,
-        };
+        let config = Config::of(voters, learners);
         next_step(members, &config, &live.iter().copied().collect(), 1)
     }
 

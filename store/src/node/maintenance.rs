@@ -30,9 +30,10 @@ pub(super) async fn run(
             return;
         }
         let now = runtime.now();
-        queues.proposals.tick(&node.leadership.check(&node.raft));
+        node.leadership.check(&node.raft);
+        queues.proposals.tick();
         queues.reads.expire(now);
-        transfer.check_disk(node.write_gate.step_down_reason(now), &node.peers);
+        transfer.check_disk(node.write_gate.is_disk_full(), &node.peers);
         members.check();
         node.peers.update();
         if tick == SAVE_PROGRESS_TICKS {

@@ -8,12 +8,11 @@ use holdfast_net::BoxFuture;
 use holdfast_proto::peer::append_response::Result as AppendResult;
 use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_proto::peer::{
-    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, ReadIndexResponse, TermResponse,
+    AppendRequest, AppendResponse, ForwardRequest, ForwardResponse, ReadIndexResponse,
 };
-use holdfast_state::wal::Wal;
 
 use crate::integrity::{CorruptionChecker, Divergence, LocalState};
-use crate::leadership::{Leadership, Peers};
+use crate::leadership::{Election, Leadership, Peers};
 use crate::lease::Leases;
 use crate::proposal::{MAX_OPEN_ENTRIES, Proposals};
 use crate::raft::Raft;
@@ -25,7 +24,7 @@ use crate::transport::{Peer, PeerError, Request, RequestStream, Response, Respon
 /// The local implementation of [`Peer`].
 pub(super) struct PeerService {
     pub(super) raft: Raft,
-    pub(super) wal: Wal,
+    pub(super) election: Arc<Election>,
     pub(super) leadership: Arc<Leadership>,
     pub(super) peers: Arc<Peers>,
     pub(super) proposals: Arc<Proposals>,
@@ -49,6 +48,9 @@ impl PeerService {
         let response = match request {
             Request::Hello(request) => Response::Hello(self.local_state.respond(&request)?),
             Request::Append(requests) => Response::Append(self.clone().append(requests)),
+            Request::Vote(request) if request.is_pre_vote => {
+                Response::Vote(self.election.respond_to_pre_vote(&request))
+            }
             Request::Vote(request) => Response::Vote(self.raft.vote(request).await?),
             Request::TransferLeader(request) => {
                 Response::TransferLeader(self.raft.transfer_leader(request).await?)
@@ -61,9 +63,7 @@ impl PeerService {
                     .map_err(PeerError::rejected)?;
                 Response::ReadIndex(ReadIndexResponse { index })
             }
-            Request::Term(_) => Response::Term(TermResponse {
-                term: self.wal.term(),
-            }),
+            Request::Term(_) => Response::Term(self.election.term()),
             Request::Hash(request) => {
                 Response::Hash(self.corruption_checker.handle(request).await?)
             }
@@ -104,7 +104,7 @@ impl PeerService {
             let response = response?;
             // A deposed leader does not count as leader contact.
             if !matches!(response.result, Some(AppendResult::HigherVote(_))) {
-                self.leadership.record_contact();
+                self.leadership.heard();
             }
             self.ensure_running().map(|()| response)
         }))
@@ -116,10 +116,7 @@ impl PeerService {
     ) -> ResponseStream<ForwardResponse> {
         let responses = requests.map(move |request| {
             let id = request.id;
-            let outcome = match self.leadership.is_leader() {
-                true => self.proposals.submit_forwarded(request),
-                false => Err(Outcome::NoLeader),
-            };
+            let outcome = self.proposals.submit_forwarded(request);
             async move {
                 let outcome = match outcome {
                     Ok(response) => response.await.unwrap_or(Outcome::Unknown),

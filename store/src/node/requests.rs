@@ -262,8 +262,12 @@ impl Store {
     }
 
     /// Requests a lease's remaining TTL from the leader. Returns `None` if the lease does not exist.
-    pub async fn lease_time_to_live(&self, id: i64) -> Result<Option<LeaseTtlStatus>, NodeError> {
-        self.inner.queues.leases.time_to_live(id).await
+    pub async fn lease_time_to_live(
+        &self,
+        ctx: &RequestContext,
+        id: i64,
+    ) -> Result<Option<LeaseTtlStatus>, NodeError> {
+        self.inner.queues.leases.time_to_live(id, ctx.timeout).await
     }
 
     /// Returns the IDs of all leases, ordered by expiry as far as this member knows it.

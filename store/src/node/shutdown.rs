@@ -43,11 +43,11 @@ impl Queues {
         self.proposals.close();
         self.reads.close();
         self.leases.close();
+        self.leadership.close();
     }
 
     /// Fails all requests, and makes the workers exit. Raft must have stopped.
     pub(super) fn close(&self) {
-        self.leadership.set_leader(None);
         self.fail_requests();
         self.gc.close();
         self.space.stop();

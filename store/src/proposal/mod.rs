@@ -29,7 +29,8 @@ pub(crate) use self::forward::Forwarder;
 pub(crate) use self::proposer::Proposer;
 pub(crate) use self::state::MAX_OPEN_ENTRIES;
 use self::state::{Forwarded, Queued, State, Waiter};
-use crate::leadership::Losses;
+use crate::leadership::Leadership;
+use crate::raft::LogObserver;
 use crate::runtime::Clock;
 use crate::runtime::batch_queue::BatchQueue;
 use crate::storage::quota::QuotaReservation;
@@ -37,7 +38,7 @@ use crate::storage::write_gate::WriteGate;
 use crate::types::{NodeError, ProposalResult};
 
 /// Identifies the commands of this run of this member, and what they may contain.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Origin {
     pub(crate) member_id: u64,
     pub(crate) boot_count: u64,
@@ -45,11 +46,26 @@ pub(crate) struct Origin {
     pub(crate) max_feature_level: u32,
 }
 
+impl Origin {
+    /// Returns a command of the node itself.
+    fn command(self, op: Op) -> Command {
+        Command {
+            member_id: self.member_id,
+            boot_count: self.boot_count,
+            op: Some(op),
+            ..Command::default()
+        }
+    }
+}
+
 /// The proposals of this member. Feeds the events of all threads to their state machine, and sends its responses.
 pub(crate) struct Proposals {
     state: BatchQueue<State>,
     failures: AtomicU64,
+    /// The term of the last applied entry.
+    applied_term: AtomicU64,
     origin: Origin,
+    leadership: Arc<Leadership>,
     reader: Reader,
     write_gate: Arc<WriteGate>,
     clock: Arc<dyn Clock>,
@@ -58,14 +74,19 @@ pub(crate) struct Proposals {
 impl Proposals {
     pub(crate) fn new(
         origin: Origin,
+        leadership: Arc<Leadership>,
         reader: Reader,
         write_gate: Arc<WriteGate>,
         clock: Arc<dyn Clock>,
     ) -> Self {
+        let state = BatchQueue::default();
+        state.with(|state| *state = State::new(origin));
         Self {
-            state: BatchQueue::default(),
+            state,
             failures: AtomicU64::new(0),
+            applied_term: AtomicU64::new(0),
             origin,
+            leadership,
             reader,
             write_gate,
             clock,
@@ -81,19 +102,11 @@ impl Proposals {
         timeout: Duration,
         reservation: Option<QuotaReservation>,
     ) -> Result<oneshot::Receiver<ProposalResult>, NodeError> {
-        let Origin {
-            member_id,
-            boot_count,
-            max_feature_level,
-        } = self.origin;
-        feature_level::check(&self.reader, max_feature_level, &mut op)?;
+        feature_level::check(&self.reader, self.origin.max_feature_level, &mut op)?;
         let command = Command {
-            member_id,
-            boot_count,
             user: user.to_owned(),
             auth_revision,
-            op: Some(op),
-            sequence: 0,
+            ..self.origin.command(op)
         };
         let ((reply, response), since) = (reply(), self.clock.now());
         let queued = Queued {
@@ -163,6 +176,9 @@ impl Proposals {
         let forwarded = Forwarded {
             commands: request.commands,
             count,
+            term: Some(request.term).filter(|&term| term != 0),
+            member_id: request.member_id,
+            position: (request.boot_count, request.id),
             reply,
         };
         match self
@@ -175,30 +191,34 @@ impl Proposals {
         }
     }
 
-    /// The WAL has synced an entry.
-    pub(crate) fn synced(&self) {
-        self.update(State::synced);
-    }
-
-    /// Responds to the commands of this run that are among the applied ones.
-    pub(crate) fn applied(&self, mut results: Vec<CommandResult>) {
+    /// Responds to the commands of this run that are among the applied ones. The last applied entry is of `term`.
+    pub(crate) fn applied(&self, term: u64, mut results: Vec<CommandResult>) {
         results.retain(|result| {
             (result.member, result.boot) == (self.origin.member_id, self.origin.boot_count)
         });
-        if !results.is_empty() {
+        if self.applied_term.swap(term, Ordering::Relaxed) != term || !results.is_empty() {
             let now = self.clock.now();
-            self.update(|state| state.applied(results, now));
+            self.update(|state| state.applied(term, results, now));
         }
     }
 
-    pub(crate) fn snapshot_installed(&self) {
-        self.update(State::snapshot_installed);
+    pub(crate) fn snapshot_installed(&self, term: u64) {
+        self.update(|state| state.snapshot_installed(term));
     }
 
     /// Called periodically.
-    pub(crate) fn tick(&self, losses: &Losses) {
+    pub(crate) fn tick(&self) {
         let now = self.clock.now();
-        self.update(|state| state.tick(now, losses));
+        self.update(|state| state.tick(now));
+    }
+
+    /// Passes each change of the leader on to the state machine.
+    pub(crate) async fn follow_route(self: Arc<Self>) {
+        let update = || {
+            self.update(|state| state.set_route(self.leadership.route()));
+            None
+        };
+        self.leadership.until(update).await
     }
 
     /// Fails the commands that have not been proposed yet, and all later ones.
@@ -241,6 +261,12 @@ impl Proposals {
     }
 }
 
+impl LogObserver for Proposals {
+    fn synced(&self) {
+        self.update(State::synced);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use holdfast_proto::etcd::etcdserverpb::PutRequest;
@@ -248,7 +274,7 @@ mod tests {
     use holdfast_state::{FEATURE_LEVEL, Options, StateMachine};
 
     use super::*;
-    use crate::runtime::SystemClock;
+    use crate::runtime::{Runtime, SystemClock};
 
     #[test]
     fn an_unsupported_command_is_neither_proposed_nor_accepted_from_peers() {
@@ -259,8 +285,21 @@ mod tests {
             boot_count: 1,
             max_feature_level: FEATURE_LEVEL,
         };
+        let runtime = Runtime {
+            executor: crate::raft::executor::<crate::raft::SupervisedRuntime>(),
+            clock: Arc::new(SystemClock::default()),
+            supervisor: Default::default(),
+        };
+        let leadership = Leadership::new(
+            1,
+            Duration::ZERO,
+            Default::default(),
+            Arc::default(),
+            runtime,
+        );
         let proposals = Proposals::new(
             origin,
+            Arc::new(leadership),
             machine.reader(),
             Arc::default(),
             Arc::new(SystemClock::default()),

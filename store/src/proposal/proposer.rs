@@ -4,29 +4,24 @@
 //! grow only when the disk or the CPU is the limit. The commands that arrive while the leader syncs an entry, or while
 //! the proposer waits for the CPU, form the next batch.
 //!
-//! On the leader, commands forwarded by other members join the batch. A follower forwards its batch to the leader
-//! exactly once, and never retries it. Responses come from this member's own apply worker.
+//! On the leader, commands forwarded by other members join the batch. A follower forwards its batch to the leader.
+//! Responses come from this member's own apply worker.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_proto::command::Batch;
 use holdfast_proto::peer::forward_response::Outcome;
+use holdfast_state::types::feature_level::ORDERED_FORWARDING;
 use prost::Message as _;
 
-use super::state::{Attempt, Route};
+use super::state::Attempt;
 use super::{FeatureLevels, Forwarder, Proposals};
-use crate::leadership::Leadership;
 use crate::raft::{EntryObserver, Raft};
 use crate::runtime::Runtime;
-
-/// How often to check whether a leader has been elected.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The task that starts the attempts.
 pub(crate) struct Proposer {
     pub(crate) proposals: Arc<Proposals>,
-    pub(crate) leadership: Arc<Leadership>,
     pub(crate) raft: Raft,
     pub(crate) feature_levels: Arc<FeatureLevels>,
     pub(crate) forwarder: Forwarder,
@@ -36,7 +31,6 @@ pub(crate) struct Proposer {
 impl Proposer {
     /// Proposes batches until the node stops.
     pub(crate) async fn run(mut self) {
-        let mut route = Route::Local;
         while self
             .proposals
             .state
@@ -44,18 +38,15 @@ impl Proposer {
             .await
             .is_some()
         {
-            // Once a batch has timed out waiting for a leader, the following ones fail fast.
-            let timeout = match route {
-                Route::NoLeader => LEADER_POLL_INTERVAL,
-                _ => self.leadership.timeout,
-            };
-            route = self.route(timeout).await;
+            let is_ordered = self.proposals.reader.view().feature_level >= ORDERED_FORWARDING;
             let now = self.runtime.now();
-            let Some(attempt) = self.proposals.update(|state| state.start(route, now)) else {
-                continue;
-            };
-            if let Route::Forward(leader) = route {
-                self.forwarder.send(leader, attempt);
+            let attempt = self.proposals.update(|state| {
+                state.set_route(self.proposals.leadership.route());
+                state.start(is_ordered, now)
+            });
+            let Some(attempt) = attempt else { continue };
+            if let Some((leader, stream)) = attempt.stream {
+                self.forwarder.send(leader, stream, &attempt);
             } else if let Err(error) = self.append(attempt).await {
                 return self
                     .runtime
@@ -65,28 +56,24 @@ impl Proposer {
         }
     }
 
-    /// Returns the destination of the next attempt. If there is no leader, waits up to `timeout` for one.
-    async fn route(&self, timeout: Duration) -> Route {
-        let until = self.runtime.now() + timeout;
-        loop {
-            match self.leadership.leader() {
-                Some(leader) if leader == self.leadership.member_id => return Route::Local,
-                Some(leader) => return Route::Forward(leader),
-                None if self.runtime.now() >= until => return Route::NoLeader,
-                None => self.runtime.sleep(LEADER_POLL_INTERVAL).await,
-            }
-        }
-    }
-
     async fn append(&self, attempt: Attempt) -> Result<(), String> {
         let mut encoded = Batch {
             format: holdfast_state::BATCH_FORMAT,
             feature_level: self.feature_levels.next(),
             leader_time_ms: self.runtime.clock.wall_ms(),
-            commands: attempt.commands,
+            commands: Vec::new(),
         }
         .encode_to_vec();
         // In protobuf, appending one message to another joins their repeated fields.
+        encoded.reserve(
+            attempt.commands.encoded_len()
+                + attempt
+                    .forwarded
+                    .iter()
+                    .map(|batch| batch.len())
+                    .sum::<usize>(),
+        );
+        attempt.commands.encode_raw(&mut encoded);
         for forwarded in attempt.forwarded {
             encoded.extend_from_slice(&forwarded);
         }
@@ -94,7 +81,9 @@ impl Proposer {
             proposals: self.proposals.clone(),
             id: attempt.id,
         };
-        self.raft.propose(encoded.into(), Box::new(observer)).await
+        self.raft
+            .propose(attempt.term, encoded.into(), Box::new(observer))
+            .await
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream};
 use holdfast_proto::peer::forward_response::Outcome;
 use holdfast_state::wal::Wal;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -17,7 +16,7 @@ use openraft::{AsyncRuntime, ChangeMembers, Instant as _, RaftMetrics, RaftState
 
 use super::inbound::Rpcs;
 use super::state_machine::StateMachineAdapter;
-use super::types::{Commands, EntryObserver, Responder, Types};
+use super::types::{Commands, EntryObserver, Responder, Types, raft_id};
 
 /// A running instance of Raft.
 pub(crate) type Raft = Arc<dyn Handle>;
@@ -32,18 +31,20 @@ pub(crate) trait Handle: Rpcs {
     /// Returns the progress of the members, on the leader.
     fn followers(&self) -> BTreeMap<u64, Follower>;
 
-    /// Returns the term and the leader, and each later change of them. The stream ends when Raft stops.
-    fn leaders(&self) -> BoxStream<'static, (u64, Option<u64>)>;
+    /// Waits until Raft has stopped, and returns its error, if any.
+    fn stopped(&self) -> BoxFuture<'_, Option<String>>;
 
-    /// Returns the error with which Raft has stopped, if any.
-    fn failure(&self) -> Option<String>;
+    /// Returns whether this member is a voter that may campaign. Waits while Raft's core waits for the disk.
+    fn may_campaign(&self) -> BoxFuture<'_, bool>;
 
     /// Returns `None` unless this member is the leader. Unlike the methods above, this never lags behind Raft's core.
     fn leader_state(&self) -> BoxFuture<'_, Result<Option<LeaderState>, String>>;
 
-    /// Proposes an entry, without waiting for the outcome. Fails only if Raft has stopped.
+    /// Proposes an entry that may be appended only in `term`, without waiting for the outcome. Fails only if Raft has
+    /// stopped.
     fn propose(
         &self,
+        term: u64,
         commands: Bytes,
         observer: Box<dyn EntryObserver>,
     ) -> BoxFuture<'_, Result<(), String>>;
@@ -55,7 +56,7 @@ pub(crate) trait Handle: Rpcs {
     fn trigger(&self, trigger: Trigger) -> BoxFuture<'_, ()>;
 
     /// Starts a new cluster with these voters, unless this member already has a log. Returns whether it is the only
-    /// voter, in which case it campaigns at once.
+    /// voter.
     fn bootstrap(&self, voters: Option<BTreeSet<u64>>) -> BoxFuture<'_, Result<bool, String>>;
 
     fn shutdown(&self) -> BoxFuture<'_, Result<(), String>>;
@@ -78,8 +79,33 @@ pub(crate) struct Config {
     pub(crate) voters: BTreeSet<u64>,
     /// The voters and the learners.
     pub(crate) members: BTreeSet<u64>,
-    pub(crate) is_joint: bool,
+    /// One set of voters, or two during a change.
+    pub(crate) voter_sets: Vec<BTreeSet<u64>>,
     pub(crate) is_applied: bool,
+}
+
+impl Config {
+    /// Returns whether `members` include a majority of each set of voters.
+    pub(crate) fn is_quorum(&self, members: &BTreeSet<u64>) -> bool {
+        !self.voters.is_empty() && is_quorum(&self.voter_sets, members)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of(voters: &[u64], learners: &[u64]) -> Self {
+        Self {
+            voters: voters.iter().copied().collect(),
+            members: voters.iter().chain(learners).copied().collect(),
+            voter_sets: vec![voters.iter().copied().collect()],
+            is_applied: true,
+        }
+    }
+}
+
+/// Returns whether `members` include a majority of each set of voters.
+pub(crate) fn is_quorum(voter_sets: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
+    voter_sets
+        .iter()
+        .all(|voters| 2 * voters.intersection(members).count() > voters.len())
 }
 
 /// What the leader knows about a member.
@@ -120,7 +146,8 @@ pub(crate) enum Trigger {
     Flush,
     /// Purges the log up to this index.
     Purge(u64),
-    TransferLeader(u64),
+    /// Votes for this member in the next term, and requests the votes of the others.
+    Elect,
 }
 
 /// Implements [`Handle`] with openraft.
@@ -159,7 +186,7 @@ impl<R: AsyncRuntime> Handle for Adapter<R> {
             Config {
                 voters: stored.voter_ids().collect(),
                 members: stored.nodes().map(|(&id, _)| id).collect(),
-                is_joint: stored.get_joint_config().len() > 1,
+                voter_sets: stored.get_joint_config().clone(),
                 is_applied: stored.log_id().map(|id| id.index)
                     <= metrics.last_applied.map(|id| id.index),
             }
@@ -180,25 +207,27 @@ impl<R: AsyncRuntime> Handle for Adapter<R> {
         })
     }
 
-    fn leaders(&self) -> BoxStream<'static, (u64, Option<u64>)> {
-        let first = (self.raft.server_metrics(), true);
-        Box::pin(stream::unfold(
-            first,
-            |(mut metrics, is_first)| async move {
-                if !is_first {
-                    metrics.changed().await.ok()?;
-                }
-                let now = {
-                    let now = metrics.borrow_watched();
-                    (now.vote.leader_id.term, now.current_leader)
-                };
-                Some((now, (metrics, false)))
-            },
-        ))
+    fn stopped(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async {
+            let mut metrics = self.raft.server_metrics();
+            while metrics.changed().await.is_ok() {}
+            self.with_metrics(|metrics| metrics.running_state.as_ref().err().map(message))
+        })
     }
 
-    fn failure(&self) -> Option<String> {
-        self.with_metrics(|metrics| metrics.running_state.as_ref().err().map(message))
+    fn may_campaign(&self) -> BoxFuture<'_, bool> {
+        let id = self.member_id;
+        // A voter campaigns until its removal is committed, because it may be the only one that has that entry.
+        let is_voter = self.raft.with_raft_state(move |state| {
+            let configs = [
+                state.membership_state.effective(),
+                state.membership_state.committed(),
+            ];
+            configs
+                .iter()
+                .any(|config| config.voter_ids().any(|voter| voter == id))
+        });
+        Box::pin(async { is_voter.await.unwrap_or(false) })
     }
 
     fn leader_state(&self) -> BoxFuture<'_, Result<Option<LeaderState>, String>> {
@@ -212,6 +241,7 @@ impl<R: AsyncRuntime> Handle for Adapter<R> {
 
     fn propose(
         &self,
+        term: u64,
         commands: Bytes,
         observer: Box<dyn EntryObserver>,
     ) -> BoxFuture<'_, Result<(), String>> {
@@ -219,11 +249,10 @@ impl<R: AsyncRuntime> Handle for Adapter<R> {
             observer,
             outcome: outcome::<R>,
         };
-        Box::pin(async {
-            self.raft
-                .client_write_ff(Commands(commands), Some(responder))
-                .await
-                .map_err(message)
+        let leader = raft_id(holdfast_state::LogId { term, index: 0 }).leader_id;
+        Box::pin(async move {
+            let write = self.raft.write(Commands(commands)).responder(responder);
+            write.with_leader(leader).await.map_err(message)
         })
     }
 
@@ -249,12 +278,12 @@ impl<R: AsyncRuntime> Handle for Adapter<R> {
     fn trigger(&self, action: Trigger) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let trigger = self.raft.trigger();
-            // The stream of leaders reports that Raft has stopped.
+            // `stopped` reports that Raft has stopped.
             let _ = match action {
                 Trigger::Heartbeat => trigger.heartbeat().await,
                 Trigger::Flush => trigger.snapshot().await,
                 Trigger::Purge(index) => trigger.purge_log(index).await,
-                Trigger::TransferLeader(to) => trigger.transfer_leader(to).await,
+                Trigger::Elect => trigger.elect(false).await,
             };
         })
     }
@@ -274,11 +303,7 @@ impl<R: AsyncRuntime> Handle for Adapter<R> {
                     Err(error) => Err(message(error)),
                 };
             }
-            let is_sole_voter = self.config().voters.iter().eq([&self.member_id]);
-            if is_sole_voter {
-                self.raft.trigger().elect(false).await.map_err(message)?;
-            }
-            Ok(is_sole_voter)
+            Ok(self.config().voters.iter().eq([&self.member_id]))
         })
     }
 

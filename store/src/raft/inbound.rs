@@ -16,6 +16,7 @@ use openraft::AsyncRuntime;
 
 use super::handle::Adapter;
 use super::state_machine::received;
+use super::types::raft_vote;
 use super::wire;
 use crate::transport::{PeerError, RequestStream, ResponseStream};
 
@@ -23,6 +24,7 @@ use crate::transport::{PeerError, RequestStream, ResponseStream};
 pub(crate) trait Rpcs: Send + Sync {
     fn append(&self, requests: RequestStream<AppendRequest>) -> ResponseStream<AppendResponse>;
 
+    /// Handles a request for a vote. Pre-votes do not reach Raft.
     fn vote(&self, request: VoteRequest) -> BoxFuture<'_, Result<VoteResponse, PeerError>>;
 
     fn transfer_leader(
@@ -80,13 +82,11 @@ impl<R: AsyncRuntime> Rpcs for Adapter<R> {
 
     fn vote(&self, request: VoteRequest) -> BoxFuture<'_, Result<VoteResponse, PeerError>> {
         Box::pin(async move {
-            let is_pre_vote = request.is_pre_vote;
-            let request = wire::raft_vote_request::<R>(request, self.recipient())
+            let mut request = wire::raft_vote_request::<R>(request, self.recipient())
                 .map_err(PeerError::rejected)?;
-            let response = match is_pre_vote {
-                true => self.raft.pre_vote(request).await,
-                false => self.raft.vote(request).await,
-            };
+            // The candidate has passed a pre-vote, or the leader has chosen it. Naming that leader lifts its lease.
+            request.leadership_transfer_from = self.wal.vote().and_then(raft_vote);
+            let response = self.raft.vote(request).await;
             Ok(wire::vote_response::<R>(
                 &response.map_err(PeerError::interrupted)?,
             ))

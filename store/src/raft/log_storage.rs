@@ -2,13 +2,13 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use futures_util::task::AtomicWaker;
 use futures_util::{Stream, stream};
 use holdfast_state::wal::Wal;
-use holdfast_state::{Entry, mutant};
+use holdfast_state::{Entry, Vote, mutant};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{AsyncRuntime, LogState, OptionalSend};
@@ -23,6 +23,24 @@ use crate::storage::wal::write_and_sync;
 /// The maximum number of bytes that one step of a streamed read holds in memory.
 const MAX_READ_BYTES: usize = 4 << 20;
 
+/// Is told about the progress of the log. It must not block.
+pub(crate) trait LogObserver: Send + Sync {
+    /// A new vote is about to be saved.
+    fn voting(&self, _: Vote) {}
+
+    /// That vote is durable.
+    fn voted(&self) {}
+
+    /// Entries were passed to the WAL.
+    fn appended(&self, _last_index: u64) {}
+
+    /// The entries up to `index` are committed. They need not be durable here.
+    fn committed(&self, _index: u64) {}
+
+    /// The entries of the oldest pending append are durable.
+    fn synced(&self) {}
+}
+
 /// The write side of the log.
 pub(crate) struct LogStorage {
     pub(super) wal: Wal,
@@ -30,7 +48,7 @@ pub(crate) struct LogStorage {
     supervisor: Supervisor,
     /// Wakes the state machine adapter when the WAL has synced more entries.
     pub(super) synced: Arc<AtomicWaker>,
-    on_synced: Arc<dyn Fn() + Send + Sync>,
+    observers: Arc<[Arc<dyn LogObserver>]>,
 }
 
 /// The read side of the log.
@@ -40,31 +58,40 @@ pub(crate) struct LogReader {
 }
 
 impl LogStorage {
-    /// Wraps `wal` for openraft. `on_synced` is called whenever appended entries have become durable.
+    /// Wraps `wal` for openraft.
     pub(crate) fn new(
         wal: Wal,
         applied: Arc<Applied>,
         supervisor: Supervisor,
-        on_synced: impl Fn() + Send + Sync + 'static,
+        observers: Vec<Arc<dyn LogObserver>>,
     ) -> Self {
-        let synced = Arc::new(AtomicWaker::new());
-        let waker = synced.clone();
-        let on_synced = Arc::new(move || {
-            waker.wake();
-            on_synced();
-        });
         Self {
             wal,
             applied,
             supervisor,
-            synced,
-            on_synced,
+            synced: Arc::default(),
+            observers: observers.into(),
         }
     }
 }
 
-fn read_error(error: holdfast_state::wal::WalError) -> io::Error {
-    io::Error::other(error)
+/// Reads entries. Those that are no longer in memory are read on another thread, so that Raft does not wait for the disk.
+async fn read<R: AsyncRuntime>(
+    wal: &Wal,
+    range: Range<u64>,
+    max_bytes: usize,
+) -> io::Result<Vec<RaftEntry>> {
+    let entries = if range.is_empty() || wal.is_cached(range.start) {
+        wal.entries(range, max_bytes)
+    } else {
+        let wal = wal.clone();
+        R::spawn_blocking(move || wal.entries(range, max_bytes)).await?
+    };
+    Ok(entries
+        .map_err(io::Error::other)?
+        .into_iter()
+        .map(raft_entry)
+        .collect())
 }
 
 impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
@@ -73,11 +100,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         range: B,
     ) -> Result<Vec<RaftEntry>, io::Error> {
         let (start, end) = self.bounds(&range);
-        let entries = self
-            .wal
-            .entries(start..end, usize::MAX)
-            .map_err(read_error)?;
-        Ok(entries.into_iter().map(raft_entry).collect())
+        read::<R>(&self.wal, start..end, usize::MAX).await
     }
 
     async fn entries_stream<B>(
@@ -96,22 +119,16 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
                 if next >= end {
                     return None;
                 }
-                match wal.entries(next..end, MAX_READ_BYTES) {
+                match read::<R>(&wal, next..end, MAX_READ_BYTES).await {
                     Ok(entries) if entries.is_empty() => {
                         let missing = io::Error::other(format!("log entry {next} is missing"));
                         Some((vec![Err(missing)], end))
                     }
                     Ok(entries) => {
                         let next = next + entries.len() as u64;
-                        Some((
-                            entries
-                                .into_iter()
-                                .map(|entry| Ok(raft_entry(entry)))
-                                .collect(),
-                            next,
-                        ))
+                        Some((entries.into_iter().map(Ok).collect(), next))
                     }
-                    Err(error) => Some((vec![Err(read_error(error))], end)),
+                    Err(error) => Some((vec![Err(error)], end)),
                 }
             }
         });
@@ -127,11 +144,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogReader {
         start: u64,
         end: u64,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let entries = self
-            .wal
-            .entries(start..end, MAX_READ_BYTES)
-            .map_err(read_error)?;
-        Ok(entries.into_iter().map(raft_entry).collect())
+        read::<R>(&self.wal, start..end, MAX_READ_BYTES).await
     }
 }
 
@@ -172,11 +185,15 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<Types<R>>) -> Result<(), io::Error> {
-        if mutant::is_enabled("vote-forgotten") {
-            return Ok(());
-        }
         let vote = store_vote(vote);
-        write_and_sync(&self.wal, |wal, done| wal.save_vote(vote, done)).await
+        self.observers
+            .iter()
+            .for_each(|observer| observer.voting(vote));
+        if !mutant::is_enabled("vote-forgotten") {
+            write_and_sync(&self.wal, |wal, done| wal.save_vote(vote, done)).await?;
+        }
+        self.observers.iter().for_each(|observer| observer.voted());
+        Ok(())
     }
 
     async fn save_committed(
@@ -185,6 +202,9 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     ) -> Result<(), io::Error> {
         if let Some(committed) = committed {
             self.wal.save_committed(store_id(&committed));
+            self.observers
+                .iter()
+                .for_each(|observer| observer.committed(committed.index));
         }
         Ok(())
     }
@@ -207,10 +227,21 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
         if let Some(early) = callback.take_if(|_| mutant::is_enabled("ack-before-sync")) {
             early.io_completed(Ok(()));
         }
-        let (on_synced, supervisor) = (self.on_synced.clone(), self.supervisor.clone());
+        let last_index = entries.last().map_or(0, |entry| entry.id.index);
+        self.observers
+            .iter()
+            .for_each(|observer| observer.appended(last_index));
+        let (synced, observers, supervisor) = (
+            self.synced.clone(),
+            self.observers.clone(),
+            self.supervisor.clone(),
+        );
         let done = move |result: io::Result<()>| {
             match &result {
-                Ok(()) => on_synced(),
+                Ok(()) => {
+                    synced.wake();
+                    observers.iter().for_each(|observer| observer.synced());
+                }
                 Err(error) => supervisor.log_failed(error),
             }
             if let Some(callback) = callback {
@@ -238,7 +269,13 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     }
 
     async fn purge(&mut self, upto: LogIdOf<Types<R>>) -> Result<(), io::Error> {
-        write_and_sync(&self.wal, |wal, done| wal.purge(store_id(&upto), done)).await
+        // The state is flushed up to there, so it does no harm if a crash undoes this. Raft need not wait for the disk.
+        let supervisor = self.supervisor.clone();
+        let done = move |result: io::Result<()>| {
+            drop(result.inspect_err(|error| supervisor.log_failed(error)))
+        };
+        self.wal.purge(store_id(&upto), Box::new(done));
+        Ok(())
     }
 }
 
@@ -265,7 +302,7 @@ mod tests {
     fn open() -> (LogStorage, Worker) {
         let (wal, worker, _) = Wal::open(Arc::new(SimFs::new(1)), WalOptions::new(1, 1)).unwrap();
         (
-            LogStorage::new(wal, Arc::default(), Supervisor::default(), || {}),
+            LogStorage::new(wal, Arc::default(), Supervisor::default(), Vec::new()),
             worker,
         )
     }

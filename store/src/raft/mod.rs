@@ -19,9 +19,11 @@ mod wire;
 
 pub(crate) use openraft::AsyncRuntime;
 
-pub(crate) use self::handle::{Config, ConfigChange, LeaderState, Raft, Trigger};
-pub(crate) use self::log_storage::LogStorage;
-pub(crate) use self::network::{LinkMonitor, NetworkFactory, SnapshotSender};
+pub(crate) use self::handle::{
+    Config, ConfigChange, LeaderState, Raft, Status, Trigger, is_quorum,
+};
+pub(crate) use self::log_storage::{LogObserver, LogStorage};
+pub(crate) use self::network::{LinkObserver, NetworkFactory, SnapshotSender};
 pub(crate) use self::runtime::{SupervisedRuntime, executor};
 pub use self::start::BootstrapMode;
 pub(crate) use self::start::{Options, start};

@@ -25,9 +25,6 @@ use super::wire;
 use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport::{Peer as PeerLink, PeerError, Transport};
 
-/// The minimum timeout for opening a stream or transferring leadership, even if the heartbeat timeout is shorter.
-const MIN_RPC_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// The stream is reopened if a connected follower does not respond for this long, for example because its disk hangs.
 /// Until then the leader retains the log for it.
 const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,13 +37,13 @@ const MAX_SNAPSHOT_BACKOFF: Duration = Duration::from_secs(10);
 /// The delay before a failed RPC is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Is told about replication failures, and may pause replication.
-pub(crate) trait LinkMonitor: Send + Sync {
-    /// Records that a replication stream to a follower broke or failed to open.
+/// Is told how Raft's RPCs end.
+pub(crate) trait LinkObserver: Send + Sync {
+    /// A replication stream to a follower broke, or failed to open.
     fn replication_failed(&self, follower: u64);
 
-    /// Returns whether replication and heartbeats are paused, so that another member is elected.
-    fn is_paused(&self) -> bool;
+    /// A voter has granted its vote in `term`, or will not.
+    fn vote_received(&self, term: u64, voter: u64, is_granted: bool);
 }
 
 /// Sends snapshots to the members that need purged entries.
@@ -65,7 +62,7 @@ pub(crate) struct NetworkFactory {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) peer_progress: Arc<PeerProgressStore>,
     pub(crate) snapshots: Arc<dyn SnapshotSender>,
-    pub(crate) connectivity: Arc<dyn LinkMonitor>,
+    pub(crate) observer: Arc<dyn LinkObserver>,
 }
 
 /// A client for one peer. openraft creates one for replication, one for heartbeats, and one for each vote.
@@ -73,11 +70,10 @@ pub(crate) struct Peer {
     transport: Arc<dyn Transport>,
     peer_progress: Arc<PeerProgressStore>,
     snapshots: Arc<dyn SnapshotSender>,
-    connectivity: Arc<dyn LinkMonitor>,
+    observer: Arc<dyn LinkObserver>,
     to: u64,
     /// The link for streams, created when the first one is opened.
     stream_link: Option<Arc<dyn PeerLink>>,
-    is_for_heartbeats: bool,
     snapshot_backoff: Duration,
 }
 
@@ -89,18 +85,10 @@ impl<R: AsyncRuntime> RaftNetworkFactory<Types<R>> for NetworkFactory {
             transport: self.transport.clone(),
             peer_progress: self.peer_progress.clone(),
             snapshots: self.snapshots.clone(),
-            connectivity: self.connectivity.clone(),
+            observer: self.observer.clone(),
             to: target,
             stream_link: None,
-            is_for_heartbeats: false,
             snapshot_backoff: INITIAL_SNAPSHOT_BACKOFF,
-        }
-    }
-
-    async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> Peer {
-        Peer {
-            is_for_heartbeats: true,
-            ..RaftNetworkFactory::<Types<R>>::new_client(self, target, node).await
         }
     }
 }
@@ -124,30 +112,6 @@ impl Peer {
     fn stream_link(&mut self) -> &Arc<dyn PeerLink> {
         self.stream_link
             .get_or_insert_with(|| self.transport.peer_client(self.to, "log"))
-    }
-
-    async fn request_vote<R: AsyncRuntime>(
-        &self,
-        request: VoteRequest<Types<R>>,
-        is_pre_vote: bool,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        let rpc = self
-            .transport
-            .control(self.to)
-            .vote(wire::vote_request(&request, is_pre_vote));
-        let response = R::timeout(option.hard_ttl(), rpc)
-            .await
-            .map_err(|_| timed_out())?
-            .map_err(peer_error)?;
-        if response.is_granted && !is_pre_vote {
-            self.peer_progress
-                .record_vote(self.to, request.vote.leader_id.term);
-            // Persist the vote before it is counted. If that fails on a full disk, the election must still proceed.
-            let _ = self.peer_progress.flush().await;
-        }
-        wire::raft_vote_response(response, wire::Recipient::from_own_vote(&request.vote))
-            .map_err(rpc_error)
     }
 }
 
@@ -176,7 +140,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
@@ -189,20 +153,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     {
         let peer_client = self.stream_link().clone();
         let (peer_progress, to) = (self.peer_progress.clone(), self.to);
-        let connectivity = self.connectivity.clone();
-        // openraft sends the next heartbeat only when the previous one has ended.
-        let (open_timeout, idle_timeout) = match self.is_for_heartbeats {
-            true => (option.hard_ttl(), option.hard_ttl()),
-            false => (option.hard_ttl().max(MIN_RPC_TIMEOUT), STREAM_IDLE_TIMEOUT),
-        };
+        let observer = self.observer.clone();
         Box::pin(async move {
-            if connectivity.is_paused() {
-                return Err(
-                    Unreachable::from_string("this leader is stepping down".to_owned()).into(),
-                );
-            }
-            let input_connectivity = connectivity.clone();
-            let input = input.take_while(move |_| future::ready(!input_connectivity.is_paused()));
             // The number of requests that await a response.
             let inflight = Arc::new(AtomicUsize::new(0));
             let sending = inflight.clone();
@@ -216,20 +168,20 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
             });
             let opened = peer_client.append(Box::pin(requests));
             // Without the box, Rust 1.91 cannot prove that this future is `Send`.
-            let opened: BoxFuture<'_, _> = Box::pin(R::timeout(open_timeout, opened));
+            let opened: BoxFuture<'_, _> = Box::pin(R::timeout(STREAM_IDLE_TIMEOUT, opened));
             let responses = match opened.await.map_err(|_| timed_out())? {
                 Ok(responses) => responses,
                 Err(error) => {
-                    connectivity.replication_failed(to);
+                    observer.replication_failed(to);
                     return Err(peer_error(error));
                 }
             };
             let results = stream::unfold(responses, move |mut responses| {
                 let (inflight, peer_progress) = (inflight.clone(), peer_progress.clone());
-                let (leader, connectivity) = (leader.clone(), connectivity.clone());
+                let (leader, observer) = (leader.clone(), observer.clone());
                 async move {
                     loop {
-                        let response = R::timeout(idle_timeout, responses.next()).await;
+                        let response = R::timeout(STREAM_IDLE_TIMEOUT, responses.next()).await;
                         // No response can arrive before the first request is sent.
                         let recipient = leader.get().copied().unwrap_or_default();
                         let result = match response {
@@ -238,7 +190,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
                                     wire::append_result(response, recipient).map_err(rpc_error)
                                 }
                                 Err(error) => {
-                                    connectivity.replication_failed(to);
+                                    observer.replication_failed(to);
                                     Err(peer_error(error))
                                 }
                             },
@@ -274,20 +226,32 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
         })
     }
 
+    /// There is no timeout, so that a vote counts however slow the voter's disk is.
     async fn vote(
         &mut self,
         request: VoteRequest<Types<R>>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        self.request_vote(request, false, option).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<Types<R>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<Types<R>>, RPCError<Types<R>>> {
-        self.request_vote(request, true, option).await
+        let response = self
+            .transport
+            .control(self.to)
+            .vote(wire::vote_request(&request))
+            .await;
+        let (term, is_granted) = (
+            request.vote.leader_id.term,
+            response.as_ref().is_ok_and(|response| response.is_granted),
+        );
+        self.observer.vote_received(term, self.to, is_granted);
+        if is_granted {
+            self.peer_progress.record_vote(self.to, term);
+            // Persist the vote before it is counted. If that fails on a full disk, the election must still proceed.
+            let _ = self.peer_progress.flush().await;
+        }
+        wire::raft_vote_response(
+            response.map_err(peer_error)?,
+            wire::Recipient::from_own_vote(&request.vote),
+        )
+        .map_err(rpc_error)
     }
 
     async fn full_snapshot(
@@ -335,17 +299,13 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for Peer {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types<R>>,
-        option: RPCOption,
+        _: RPCOption,
     ) -> Result<TransferLeaderResponse<Types<R>>, RPCError<Types<R>>> {
         let rpc = self
             .transport
             .control(self.to)
             .transfer_leader(wire::transfer_request(&request));
-        let timeout = option.hard_ttl().max(MIN_RPC_TIMEOUT);
-        let response = R::timeout(timeout, rpc)
-            .await
-            .map_err(|_| timed_out())?
-            .map_err(peer_error)?;
+        let response = rpc.await.map_err(peer_error)?;
         if response.rejection_reason.is_empty() {
             Ok(Ok(()))
         } else {

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_state::mutant;
 use openraft::{AsyncRuntime, SnapshotPolicy};
 
 use super::handle::{Adapter, Raft};
@@ -12,6 +11,9 @@ use super::log_storage::LogStorage;
 use super::network::NetworkFactory;
 use super::state_machine::StateMachineAdapter;
 use super::types::Types;
+
+/// One year. Nothing relies on the lease: reads use ReadIndex, and pre-votes protect a working leader.
+const LEADER_LEASE_MS: u64 = 365 * 24 * 3_600_000;
 
 /// How a member without data starts. A member with data ignores this.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,11 +68,13 @@ fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft:
     let election = millis(election);
     openraft::Config {
         cluster_name: format!("{cluster_id:x}"),
-        // A follower starts an election after the leader lease plus a random timeout, and the lease equals the maximum
-        // timeout. So an election starts after 1.0 to 1.2 times the configured value.
-        election_timeout_min: election * 4 / 10,
-        election_timeout_max: election * 6 / 10,
-        // A response must arrive within one interval, including the round trip and the follower's sync.
+        // `leadership::Election` holds the pre-votes and starts the elections.
+        enable_elect: false,
+        // This limits only how long a transferee waits for its log.
+        election_timeout_min: election,
+        // This is also the leader lease, without which a leader appends nothing. It must outlast any delay.
+        election_timeout_max: LEADER_LEASE_MS.max(election * 2),
+        // Followers probe their leader more often. Heartbeats tell the leader that it still has a quorum.
         heartbeat_interval: millis(heartbeat).max(election / 4),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 4096,
@@ -78,12 +82,8 @@ fn config(cluster_id: u64, election: Duration, heartbeat: Duration) -> openraft:
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 1,
-        enable_pre_vote: Some(true),
         // A restarted leader would campaign at once, without a pre-vote, and depose its successor.
         enable_leader_restore: Some(false),
-        // Without this, an old leader in a bridge partition blocks elections forever.
-        quorum_loss_probe_interval: (!mutant::is_enabled("quorum-loss-unnoticed"))
-            .then_some(election * 2),
         ..openraft::Config::default()
     }
 }

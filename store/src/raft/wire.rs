@@ -245,15 +245,12 @@ pub(super) fn append_result<R: AsyncRuntime>(
     )
 }
 
-pub(super) fn vote_request<R: AsyncRuntime>(
-    request: &RaftVoteRequest<Types<R>>,
-    is_pre_vote: bool,
-) -> VoteRequest {
+pub(super) fn vote_request<R: AsyncRuntime>(request: &RaftVoteRequest<Types<R>>) -> VoteRequest {
     VoteRequest {
         vote: Some(vote(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id),
         transferred_from: request.leadership_transfer_from.as_ref().map(vote),
-        is_pre_vote,
+        is_pre_vote: false,
     }
 }
 
@@ -261,13 +258,10 @@ pub(super) fn raft_vote_request<R: AsyncRuntime>(
     request: VoteRequest,
     recipient: Recipient,
 ) -> Result<RaftVoteRequest<Types<R>>, InvalidMessage> {
-    let transferred_from = request
-        .transferred_from
-        .map(|vote| validate_vote(Some(vote), recipient));
     Ok(RaftVoteRequest {
         vote: validate_request_vote(request.vote, recipient)?,
         last_log_id: raft_log_ids(request.last_log_id)?,
-        leadership_transfer_from: transferred_from.transpose()?,
+        leadership_transfer_from: None,
     })
 }
 

@@ -14,8 +14,8 @@ use crate::apply::Applied;
 use crate::runtime::Runtime;
 use crate::types::NodeError;
 
-/// A member is cut off after this many consecutive failures. Each probe waits two election timeouts for a quorum.
-const MAX_FAILED_PROBES: u32 = 2;
+/// A member is cut off once its probes have failed for this many election timeouts.
+const MAX_ELECTION_TIMEOUTS: u32 = 4;
 
 /// Probes whether this member can follow the cluster.
 pub(crate) struct QuorumMonitor {
@@ -31,11 +31,12 @@ pub(crate) struct QuorumMonitor {
 impl QuorumMonitor {
     /// Probes until the node stops.
     pub(crate) async fn run(self, election_timeout: Duration, request_timeout: Duration) {
-        let mut failures: u32 = 0;
+        let mut failing_since = self.is_cut_off.borrow().then_some(Duration::ZERO);
         loop {
-            if failures == 0 {
-                self.runtime.sleep(election_timeout).await;
-            }
+            self.runtime
+                .sleep(election_timeout / if failing_since.is_some() { 50 } else { 1 })
+                .await;
+            let began = self.runtime.now();
             let applied_index = self.applied.index();
             // The voters may include a removed member, and the table one whose promotion is not applied yet.
             let mut members = self.applied.voters();
@@ -49,21 +50,21 @@ impl QuorumMonitor {
                         .await
                 }
             };
-            failures = match probe {
+            failing_since = match probe {
                 // A member that applies entries is slow, but its watches make progress.
-                Err(NodeError::Timeout) if self.applied.index() > applied_index => 0,
+                Err(NodeError::Timeout) if self.applied.index() > applied_index => None,
                 Err(NodeError::NoLeader | NodeError::LeaderChanged | NodeError::Timeout) => {
-                    failures.saturating_add(1)
+                    failing_since.or(Some(began))
                 }
-                Err(NodeError::TooManyRequests) => {
-                    self.runtime.sleep(election_timeout).await;
-                    failures
-                }
+                Err(NodeError::TooManyRequests) => continue,
                 Err(_) => return,
-                Ok(()) => 0,
+                Ok(()) => None,
             };
-            let is_cut_off =
-                failures >= MAX_FAILED_PROBES && !mutant::is_enabled("cut-off-unnoticed");
+            let is_overdue =
+                |since| self.runtime.now() >= since + election_timeout * MAX_ELECTION_TIMEOUTS;
+            let is_cut_off = failing_since
+                .is_some_and(|since| *self.is_cut_off.borrow() || is_overdue(since))
+                && !mutant::is_enabled("cut-off-unnoticed");
             if is_cut_off == *self.is_cut_off.borrow() {
                 continue;
             }

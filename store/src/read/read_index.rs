@@ -11,9 +11,7 @@
 //! heartbeat only after its pending writes are synced.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_proto::peer::{ReadIndexRequest, TermRequest};
 use holdfast_state::mutant;
@@ -24,16 +22,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::ReadQueue;
 use crate::apply::Applied;
 use crate::leadership::Leadership;
-use crate::raft::{LeaderState, Raft};
+use crate::raft::{LeaderState, Raft, is_quorum};
 use crate::runtime::Runtime;
-use crate::transport::Transport;
+use crate::transport::{PeerError, Transport};
 use crate::types::NodeError;
-
-/// The maximum delay before a round is retried during a leader change.
-const MAX_RETRY_DELAY: Duration = Duration::from_millis(10);
-
-/// How long an attempt waits for the leader, or for a quorum.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of `Term` requests in flight to one peer. A peer at this limit is left out of new rounds.
 const MAX_REQUESTS_PER_PEER: usize = 256;
@@ -62,8 +54,7 @@ impl LeaderState {
         if mutant::is_enabled("read-confirmed-by-minority") && members.len() > 1 {
             return true;
         }
-        let mut sets = self.voters.iter();
-        sets.all(|voters| 2 * voters.intersection(members).count() > voters.len())
+        is_quorum(&self.voters, members)
     }
 }
 
@@ -76,25 +67,25 @@ impl ReadIndex {
     }
 
     async fn run_round(self: Arc<Self>, round: u64) {
-        let until = self.runtime.now() + self.leadership.timeout;
         while self.reads.is_pending(round) {
-            let leader_changed = pin!(self.leadership.changed());
-            match self.attempt().await {
+            match self
+                .leadership
+                .call(self.leadership.timeout(), |leader| self.attempt(leader))
+                .await
+            {
                 Ok(_) if mutant::is_enabled("read-before-apply") => {
-                    self.reads.complete_round(round, 0);
+                    self.reads.complete_round(round, 0)
                 }
                 Ok(index) => self.reads.complete_round(round, index),
-                Err(error) if error == NodeError::Stopped || self.runtime.now() >= until => {
-                    self.reads.fail_round(round, error);
-                }
-                Err(_) => drop(self.runtime.timeout(MAX_RETRY_DELAY, leader_changed).await),
+                // Each read has its own deadline.
+                Err(NodeError::Timeout) => {}
+                Err(error) => self.reads.fail_round(round, error),
             }
         }
     }
 
     /// Returns the index that a read starting now must observe.
-    async fn attempt(&self) -> Result<u64, NodeError> {
-        let leader = self.leadership.leader().ok_or(NodeError::NoLeader)?;
+    async fn attempt(&self, leader: u64) -> Result<u64, NodeError> {
         let is_leader = leader == self.leadership.member_id;
         if mutant::is_enabled(if is_leader {
             "read-unconfirmed"
@@ -111,7 +102,7 @@ impl ReadIndex {
             term: self.term().ok_or(NodeError::Stopped)?,
         };
         let rpc = self.transport.control(leader).read_index(request);
-        Ok(self.leadership.call(ATTEMPT_TIMEOUT, rpc).await?.index)
+        Ok(rpc.await.map_err(PeerError::into_retry)?.index)
     }
 
     /// Returns this member's term, or `None` if it has stopped or is quarantined. The WAL has a vote before any peer
@@ -135,7 +126,10 @@ impl ReadIndex {
         confirmed.extend(request.map(|request| request.member_id));
         if !leader.is_quorum(&confirmed) {
             let quorum = self.wait_for_quorum(&leader, confirmed);
-            let result = self.runtime.timeout(ATTEMPT_TIMEOUT, quorum).await;
+            let result = self
+                .runtime
+                .timeout(self.leadership.timeout(), quorum)
+                .await;
             result.ok_or(NodeError::Timeout)??;
         }
         Ok(leader.read_index)

@@ -14,27 +14,15 @@ use holdfast_state::schema::ColumnFamily;
 use tokio::sync::oneshot;
 
 use super::disk_monitor::DiskSpace;
-use super::write_gate::WriteGate;
 use crate::metrics::Metrics;
-use crate::runtime::Clock;
 
 /// RocksDB checks for free space every five seconds; this allows for three checks.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(16);
 
-/// Wraps a WAL file system to time its fsyncs, for the metrics and for deciding whether this member should step down.
-pub(crate) fn timed_wal(
-    dir: Arc<dyn WalFs>,
-    metrics: Arc<Metrics>,
-    write_gate: Arc<WriteGate>,
-    clock: Arc<dyn Clock>,
-) -> Arc<dyn WalFs> {
+/// Wraps a WAL file system to time its fsyncs.
+pub(crate) fn timed_wal(dir: Arc<dyn WalFs>, metrics: Arc<Metrics>) -> Arc<dyn WalFs> {
     let around = move |sync: &mut dyn FnMut() -> io::Result<()>| {
-        let timer = metrics.wal_fsync.start_timer();
-        let id = write_gate.fsync_latency.begin(clock.now());
-        let result = sync();
-        write_gate.fsync_latency.end(id, clock.now());
-        timer.observe_duration();
-        result
+        metrics.wal_fsync.observe_closure_duration(sync)
     };
     fs::observed(dir, Arc::new(around))
 }
@@ -208,18 +196,12 @@ mod tests {
     use holdfast_state::fs::RealFs;
 
     use super::*;
-    use crate::runtime::SystemClock;
 
     #[test]
     fn syncs_of_existing_log_files_are_counted() {
         let dir = tempfile::tempdir().unwrap();
         let metrics = Arc::new(Metrics::new());
-        let wal = timed_wal(
-            Arc::new(RealFs::new(dir.path())),
-            metrics.clone(),
-            Arc::default(),
-            Arc::new(SystemClock::default()),
-        );
+        let wal = timed_wal(Arc::new(RealFs::new(dir.path())), metrics.clone());
         wal.create("a").unwrap().sync_data().unwrap();
         wal.open("a").unwrap().sync_data().unwrap();
         assert_eq!(

@@ -8,7 +8,6 @@ pub(crate) mod data_dir;
 pub(crate) mod databases;
 pub(crate) mod defragment;
 pub(crate) mod disk_monitor;
-pub(crate) mod fsync_latency;
 pub(crate) mod gc;
 pub(crate) mod instrumented;
 pub(crate) mod log_pins;

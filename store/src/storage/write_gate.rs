@@ -1,15 +1,12 @@
-//! Decides, from the quota and the state of the disk, whether a write is accepted and whether the leader should step
-//! down.
+//! Decides, from the quota and the state of the disk, whether a write is accepted.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_proto::command::command::Op;
 use holdfast_state::StateEngine;
 use holdfast_state::cluster::alarms::cost;
 
 use super::disk_monitor::{DiskSpace, SpaceLevel};
-use super::fsync_latency::FsyncLatency;
 use super::quota::{Quota, QuotaReservation};
 use super::reclaim::{Demand, Outcome, Reclaim};
 
@@ -21,8 +18,6 @@ pub struct WriteGate {
     pub reclaim: Option<Reclaim>,
     /// The free disk space.
     pub space: Arc<DiskSpace>,
-    /// The WAL fsync latency.
-    pub fsync_latency: FsyncLatency,
 }
 
 /// Whether a write is accepted.
@@ -43,44 +38,31 @@ impl Default for WriteGate {
             quota: Quota::new(-1),
             reclaim: None,
             space: Arc::default(),
-            fsync_latency: FsyncLatency::new(Duration::MAX),
         }
+    }
+}
+
+/// Returns the worst level of free space at which a write is accepted.
+pub(crate) fn tolerated_level(op: &Op) -> SpaceLevel {
+    match op {
+        // These need only a few bytes, and may help to free space.
+        Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) | Op::Authenticate(_) => {
+            SpaceLevel::Exhausted
+        }
+        _ if cost(op) == 0 => SpaceLevel::Low,
+        _ => SpaceLevel::Sufficient,
     }
 }
 
 impl WriteGate {
     /// Returns whether the disk has space for a write.
     pub fn has_space_for(&self, op: &Op) -> bool {
-        match self.space.level() {
-            SpaceLevel::Sufficient => true,
-            SpaceLevel::Low => cost(op) == 0,
-            SpaceLevel::Exhausted => match op {
-                Op::Put(_)
-                | Op::NextPut(_)
-                | Op::DeleteRange(_)
-                | Op::Txn(_)
-                | Op::Compact(_)
-                | Op::LeaseGrant(_)
-                | Op::LeaseRevoke(_)
-                | Op::LeaseCheckpoints(_)
-                | Op::LeaseExpiry(_) => false,
-                // These need only a few bytes, and may help to free space.
-                Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) | Op::Authenticate(_) => {
-                    true
-                }
-            },
-        }
+        !self.is_disk_full() || self.space.level() <= tolerated_level(op)
     }
 
-    /// Returns why this member should not lead, if its disk is full or slow.
-    pub fn step_down_reason(&self, now: Duration) -> Option<&'static str> {
-        if self.space.level() != SpaceLevel::Sufficient {
-            Some("its disk is full")
-        } else if self.fsync_latency.is_slow(now) {
-            Some("its fsyncs take longer than the election timeout")
-        } else {
-            None
-        }
+    /// Returns whether the disk is too full for some writes.
+    pub fn is_disk_full(&self) -> bool {
+        self.space.level() != SpaceLevel::Sufficient
     }
 
     /// Checks a write. `is_alarm_on` returns whether this member has already raised the alarm, in which case refreshing

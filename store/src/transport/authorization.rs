@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use holdfast_net::BoxFuture;
-use holdfast_proto::peer::{ReadIndexRequest, Vote};
+use holdfast_proto::peer::{ForwardRequest, ReadIndexRequest, Vote};
 
 use super::handshake::LocalMember;
 use super::{Peer, PeerError, Request, RequestStream, Response};
@@ -89,7 +89,16 @@ impl Peer for Authorized {
                 Request::Append(self.while_allowed(requests, |request| Action::Lead(request.vote)))
             }
             Request::Forward(requests) => {
-                Request::Forward(self.while_allowed(requests, |_| Action::Serve))
+                let (requests, member_id) =
+                    (self.while_allowed(requests, |_| Action::Serve), self.caller);
+                Request::Forward(
+                    requests
+                        .map(move |request| ForwardRequest {
+                            member_id,
+                            ..request
+                        })
+                        .boxed(),
+                )
             }
             Request::Snapshot(requests) => {
                 Request::Snapshot(self.while_allowed(requests, |_| Action::Consensus))

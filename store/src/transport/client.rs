@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt as _, TryFutureExt as _};
 use holdfast_net::dialer::{Channel, Connection, Connector};
 use holdfast_net::{BoxFuture, dialer};
@@ -32,9 +33,16 @@ use crate::runtime::supervised;
 /// The initial and maximum backoff between connection attempts.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// Probes wait for the next attempt, so the shared link backs off less than they are patient.
+const MAX_CONTROL_BACKOFF: Duration = Duration::from_millis(100);
+
+/// After a timeout, another attempt runs beside the usual ones, with timeouts that are this many times longer.
+pub(crate) const SLOW_LINK_FACTOR: u32 = 8;
 
 /// No warning is logged for a peer that reconnects, or finishes starting, within this time.
 const WARNING_DELAY: Duration = Duration::from_secs(2);
+/// How often that warning is repeated.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The minimum time that an RPC waits for the connection to be established.
 const MIN_CONNECT_WAIT: Duration = Duration::from_millis(500);
@@ -94,8 +102,15 @@ impl Shared {
     }
 
     /// Connects to a member, and performs the handshake.
-    async fn connect(&self, to: u64, url: &str) -> io::Result<(Channel, Connection)> {
-        let timeout = self.config.timeout;
+    async fn connect(
+        &self,
+        to: u64,
+        attempt: usize,
+        timeout: Duration,
+    ) -> io::Result<(Channel, Connection)> {
+        let urls = self.addresses.peer_urls(to);
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, "its address is not known");
+        let url = urls.get(attempt % urls.len().max(1)).ok_or_else(unknown)?;
         let (channel, mut connection) = dialer::open(&*self.connector, url, timeout).await?;
         let sent = self
             .metrics
@@ -193,6 +208,20 @@ impl Transport for GrpcTransport {
             .and_then(Weak::upgrade);
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
+
+    fn disconnected(&self, to: u64) -> BoxFuture<()> {
+        let state = self
+            .controls
+            .lock()
+            .get(&to)
+            .and_then(|link| link.connection.get().cloned());
+        Box::pin(async move {
+            match state.filter(|state| state.borrow().channel.is_some()) {
+                Some(mut state) => drop(state.wait_for(|state| state.channel.is_none()).await),
+                None => std::future::pending().await,
+            }
+        })
+    }
 }
 
 /// A link to one member. It connects on first use.
@@ -202,8 +231,16 @@ struct PeerConnection {
     purpose: &'static str,
     failures: IntCounter,
     round_trips: Histogram,
-    /// The connection, while it is established. Dropping the link ends the task that maintains it.
-    connection: OnceLock<watch::Receiver<Option<Channel>>>,
+    /// Dropping the link ends the task that maintains its connection.
+    connection: OnceLock<watch::Receiver<LinkState>>,
+}
+
+#[derive(Default)]
+struct LinkState {
+    /// The connection, while it is established.
+    channel: Option<Channel>,
+    /// The number of failed connection attempts.
+    failures: u64,
 }
 
 type Client = PeerClient<Channel>;
@@ -227,11 +264,11 @@ impl PeerConnection {
             .is_some_and(|connection| connection.has_changed().is_err())
     }
 
-    /// Returns a client once the connection is established.
+    /// Returns a client once the connection is established. Fails if the next attempt to establish it fails.
     fn client(&self) -> impl Future<Output = Result<Client, PeerError>> + Send + use<> {
         let to = self.to;
         let connection = self.connection.get_or_init(|| {
-            let (sender, receiver) = watch::channel(None);
+            let (sender, receiver) = watch::channel(LinkState::default());
             tokio::spawn(supervised(maintain_connection(
                 self.shared.clone(),
                 to,
@@ -244,11 +281,13 @@ impl PeerConnection {
         // TCP, TLS and the handshake take several round trips, so the wait grows with the election timeout.
         let wait = MIN_CONNECT_WAIT.max(self.shared.config.timeout / 2);
         async move {
-            let up = tokio::time::timeout(wait, connection.wait_for(Option::is_some)).await;
-            let Ok(Ok(channel)) = up else {
+            let failures = connection.borrow().failures;
+            let decided =
+                connection.wait_for(|state| state.channel.is_some() || state.failures > failures);
+            let Ok(Ok(state)) = tokio::time::timeout(wait, decided).await else {
                 return Err(PeerError::NotConnected(to));
             };
-            let channel = channel.clone().ok_or(PeerError::NotConnected(to))?;
+            let channel = state.channel.clone().ok_or(PeerError::NotConnected(to))?;
             Ok(PeerClient::new(channel)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES))
@@ -320,68 +359,84 @@ async fn maintain_connection(
     shared: Arc<Shared>,
     to: u64,
     purpose: &'static str,
-    sender: watch::Sender<Option<Channel>>,
+    state: watch::Sender<LinkState>,
 ) {
-    let (mut backoff, mut attempt, mut has_warned) = (INITIAL_BACKOFF, 0, false);
-    let mut down_since = Instant::now();
-    loop {
-        let urls = shared.addresses.peer_urls(to);
-        let connected = match urls.get(attempt % urls.len().max(1)) {
-            Some(url) => tokio::select! {
-                connected = shared.connect(to, url) => connected,
-                () = sender.closed() => return,
-            },
-            None => Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                "its address is not known",
-            )),
-        };
-        attempt += 1;
-        match connected {
-            Ok((channel, connection)) => {
-                if has_warned {
-                    tracing::info!(
-                        peer = format!("{to:x}"),
-                        purpose,
-                        "the peer is reachable again"
-                    );
-                }
-                (backoff, has_warned) = (INITIAL_BACKOFF, false);
-                let _connected = shared.hold_connected(to);
-                sender.send_replace(Some(channel));
-                tokio::select! {
-                    _ = connection => {}
-                    () = sender.closed() => return,
-                }
-                sender.send_replace(None);
-                down_since = Instant::now();
-            }
-            // Control links are cached, so nothing would drop this one. If Raft still needs it, it gets a new one.
-            Err(_) if purpose == CONTROL && shared.addresses.is_removed(to) => {
+    let maintain = async {
+        while let Some((channel, connection)) = establish(&shared, to, purpose, &state).await {
+            let _connected = shared.hold_connected(to);
+            state.send_modify(|state| state.channel = Some(channel));
+            connection.await;
+            state.send_modify(|state| state.channel = None);
+        }
+    };
+    tokio::select! {
+        () = maintain => {}
+        () = state.closed() => {}
+    }
+}
+
+/// Connects, with as many attempts as it takes. Returns `None` if the member was removed.
+async fn establish(
+    shared: &Shared,
+    to: u64,
+    purpose: &'static str,
+    state: &watch::Sender<LinkState>,
+) -> Option<(Channel, Connection)> {
+    let (peer, timeout, began) = (format!("{to:x}"), shared.config.timeout, Instant::now());
+    let max_backoff = if purpose == CONTROL {
+        MAX_CONTROL_BACKOFF
+    } else {
+        MAX_BACKOFF
+    };
+    let (mut backoff, mut warned_at) = (Duration::ZERO, None::<Instant>);
+    let mut slow_attempts = FuturesUnordered::new();
+    for attempt in 0.. {
+        let connect = async {
+            if !backoff.is_zero() {
                 tokio::time::sleep(backoff).await;
-                tracing::info!(
-                    peer = format!("{to:x}"),
-                    "stopped connecting to a removed member"
-                );
-                return;
             }
-            Err(error) => {
-                if !has_warned && down_since.elapsed() >= WARNING_DELAY {
-                    tracing::warn!(
-                        peer = format!("{to:x}"),
-                        urls = urls.join(","),
-                        purpose,
-                        error = crate::types::error_chain(&error),
-                        "cannot reach a peer; retrying until it responds"
-                    );
-                    has_warned = true;
+            shared.connect(to, attempt, timeout).await
+        };
+        let result = tokio::select! {
+            biased;
+            result = connect => result,
+            Some(Ok(connected)) = slow_attempts.next() => Ok(connected),
+        };
+        let error = match result {
+            Ok(connected) => {
+                if warned_at.is_some() {
+                    tracing::info!(peer, purpose, "the peer is reachable again");
                 }
-                tokio::select! {
-                    () = tokio::time::sleep(backoff) => {}
-                    () = sender.closed() => return,
-                }
-                backoff = (backoff * 2).min(MAX_BACKOFF);
+                return Some(connected);
             }
+            Err(error) => error,
+        };
+        state.send_modify(|state| state.failures += 1);
+        backoff = (backoff * 2).clamp(INITIAL_BACKOFF, max_backoff);
+        // Control links are cached, so nothing would drop this one. If Raft still needs it, it gets a new one.
+        if purpose == CONTROL && shared.addresses.is_removed(to) {
+            tokio::time::sleep(backoff).await;
+            tracing::info!(peer, "stopped connecting to a removed member");
+            break;
+        }
+        if error.kind() == io::ErrorKind::TimedOut && slow_attempts.is_empty() {
+            slow_attempts.push(shared.connect(to, attempt, timeout * SLOW_LINK_FACTOR));
+        }
+        // Every member has one control link to each peer, so only that one reports.
+        if purpose == CONTROL
+            && warned_at.map_or(began.elapsed() >= WARNING_DELAY, |at| {
+                at.elapsed() >= REMINDER_INTERVAL
+            })
+        {
+            tracing::warn!(
+                peer,
+                urls = shared.addresses.peer_urls(to).join(","),
+                seconds = began.elapsed().as_secs(),
+                error = crate::types::error_chain(&error),
+                "cannot reach a peer; retrying until it responds"
+            );
+            warned_at = Some(Instant::now());
         }
     }
+    None
 }

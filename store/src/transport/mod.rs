@@ -22,7 +22,10 @@ use std::time::Duration;
 
 use authorization::Authorized;
 use handshake::LocalMember;
+use holdfast_net::BoxFuture;
 pub use rpc::{Peer, Request, RequestStream, Response, ResponseStream};
+
+use crate::types::NodeError;
 
 /// The error of a peer RPC.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +55,11 @@ impl PeerError {
     pub(crate) fn interrupted(reason: impl ToString) -> Self {
         Self::Interrupted(reason.to_string())
     }
+
+    /// Converts the error of an idempotent call to the leader.
+    pub(crate) fn into_retry(self) -> NodeError {
+        NodeError::LeaderChanged
+    }
 }
 
 /// Creates links to the other members.
@@ -63,9 +71,10 @@ pub trait Transport: Send + Sync + 'static {
     fn control(&self, to: u64) -> Arc<dyn Peer>;
 
     /// Returns how long there has continuously been at least one connection to a member.
-    fn connected_for(&self, _to: u64) -> Duration {
-        Duration::ZERO
-    }
+    fn connected_for(&self, to: u64) -> Duration;
+
+    /// Resolves when the connection of the shared link to a member closes. Never resolves if there is none.
+    fn disconnected(&self, to: u64) -> BoxFuture<()>;
 }
 
 /// Dispatches peer requests to the local member once Raft is running.

@@ -123,6 +123,8 @@ impl std::fmt::Debug for Network {
 
 /// How long a call waits for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long it takes until the next connection attempt is refused.
+const REDIAL_DELAY: Duration = Duration::from_millis(20);
 /// A leader that opens more streams to one member per second is retrying without backoff.
 const MAX_STREAMS_PER_SECOND: u32 = 300;
 
@@ -469,6 +471,42 @@ impl Transport for SimTransport {
     fn control(&self, to: u64) -> Arc<dyn Peer> {
         self.peer_client(to, "control")
     }
+
+    /// Only tells whether the handshake is done.
+    fn connected_for(&self, to: u64) -> Duration {
+        let incarnation = self
+            .network
+            .state
+            .lock()
+            .hosts
+            .get(&to)
+            .map(|host| host.group);
+        let is_known = incarnation.is_some()
+            && self.handshakes.incarnations.lock().get(&to) == incarnation.as_ref();
+        Duration::from_millis(is_known.into())
+    }
+
+    fn disconnected(&self, to: u64) -> BoxFuture<()> {
+        let incarnation = self
+            .network
+            .state
+            .lock()
+            .hosts
+            .get(&to)
+            .map(|host| host.group);
+        let connection = incarnation.map(|incarnation| Connection {
+            network: self.network.clone(),
+            from: self.from,
+            to,
+            incarnation,
+        });
+        Box::pin(async move {
+            match connection.filter(|connection| connection.link_state() == LinkState::Open) {
+                Some(connection) => connection.broken().await,
+                None => std::future::pending().await,
+            }
+        })
+    }
 }
 
 #[derive(Clone)]
@@ -525,7 +563,10 @@ impl Link {
                     LinkState::Silent { since } => {
                         SimInstant::now() < since + self.network.keep_alive
                     }
-                    LinkState::Closed => false,
+                    LinkState::Closed => {
+                        Simulation::sleep(REDIAL_DELAY).await;
+                        return Err(PeerError::NotConnected(self.to));
+                    }
                 };
                 if is_up {
                     return Ok((connection, inbound));

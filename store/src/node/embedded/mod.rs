@@ -124,7 +124,10 @@ async fn execute(store: &Store, request: Request) -> Result<Response, Error> {
             tokio::time::sleep(RENEW_RETRY_DELAY).await;
         },
         Request::LeaseTimeToLive(pb::LeaseTimeToLiveRequest { id, .. }) => {
-            let status = store.lease_time_to_live(id).await.map_err(read_error)?;
+            let status = store
+                .lease_time_to_live(ctx, id)
+                .await
+                .map_err(read_error)?;
             // This member must catch up with what the leader had applied when it responded.
             confirmed_view().await?;
             pb::LeaseTimeToLiveResponse {

@@ -7,14 +7,14 @@ use std::time::Duration;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::lease::LeaseChange;
 use holdfast_state::wal::{Wal, Worker};
-use holdfast_state::{CommandResult, Members, StateEngine, StateMachine};
+use holdfast_state::{CommandResult, LogId, Members, StateEngine, StateMachine};
 
 use super::StartError;
 use crate::apply::{self, Applied, ApplyWorker, FlushWorker};
 use crate::auth::Sessions;
 use crate::config::Config;
 use crate::integrity::{CorruptionChecker, Divergence, Handshakes, LocalState, startup_check};
-use crate::leadership::{Connectivity, Leadership, Peers, Transfer};
+use crate::leadership::{Election, Leadership, Peers, Transfer};
 use crate::lease::{KeepAliveQueue, Leases, Lessor};
 use crate::membership::{self, Reconciler};
 use crate::metrics::Metrics;
@@ -92,14 +92,14 @@ impl apply::Observer for Waiting {
         self.leases.changed(changes);
     }
 
-    fn applied(&self, index: u64, results: Vec<CommandResult>) {
-        self.reads.set_applied(index);
-        self.proposals.applied(results);
+    fn applied(&self, last: LogId, results: Vec<CommandResult>) {
+        self.reads.set_applied(last.index);
+        self.proposals.applied(last.term, results);
     }
 
-    fn snapshot_installed(&self, index: u64) {
-        self.reads.set_applied(index);
-        self.proposals.snapshot_installed();
+    fn snapshot_installed(&self, last: LogId) {
+        self.reads.set_applied(last.index);
+        self.proposals.snapshot_installed(last.term);
     }
 }
 
@@ -162,11 +162,13 @@ pub(super) async fn start<R: AsyncRuntime>(
     let leadership = Arc::new(Leadership::new(
         member_id,
         election_timeout,
+        wal.vote().unwrap_or_default(),
         term,
         runtime.clone(),
     ));
     let proposals = Arc::new(Proposals::new(
         origin,
+        leadership.clone(),
         reader.clone(),
         write_gate.clone(),
         clock.clone(),
@@ -247,24 +249,23 @@ pub(super) async fn start<R: AsyncRuntime>(
     );
 
     // Raft.
-    let (connectivity, pins) = (
-        Arc::new(Connectivity::new(clock, election_timeout)),
-        LogPins::default(),
-    );
+    let pins = LogPins::default();
     let network = NetworkFactory {
         transport: transport.clone(),
         peer_progress: peer_progress.clone(),
-        connectivity: connectivity.clone(),
+        observer: leadership.clone(),
         snapshots: Arc::new(snapshot::Sender {
             transport: transport.clone(),
             reader: reader.clone(),
             runtime: runtime.clone(),
         }),
     };
-    let syncing = proposals.clone();
-    let log = LogStorage::new(wal.clone(), applied.clone(), supervisor, move || {
-        syncing.synced()
-    });
+    let log = LogStorage::new(
+        wal.clone(),
+        applied.clone(),
+        supervisor,
+        vec![leadership.clone(), proposals.clone()],
+    );
     let machine = StateMachineAdapter::new(
         applied.clone(),
         apply,
@@ -322,9 +323,17 @@ pub(super) async fn start<R: AsyncRuntime>(
         wal: wal.clone(),
         raft: raft.clone(),
         leadership: leadership.clone(),
-        connectivity: connectivity.clone(),
         write_gate: write_gate.clone(),
         runtime: runtime.clone(),
+    });
+    let election = Arc::new(Election {
+        leadership: leadership.clone(),
+        raft: raft.clone(),
+        wal: wal.clone(),
+        transport: transport.clone(),
+        runtime: runtime.clone(),
+        probe_interval: config.heartbeat_interval,
+        yield_until: Default::default(),
     });
     let service = PeerService {
         snapshots: Arc::new(SnapshotReceiver::new(
@@ -334,7 +343,7 @@ pub(super) async fn start<R: AsyncRuntime>(
             runtime.clone(),
         )),
         raft: raft.clone(),
-        wal: wal.clone(),
+        election: election.clone(),
         leadership: leadership.clone(),
         peers: peers.clone(),
         proposals: proposals.clone(),
@@ -355,22 +364,21 @@ pub(super) async fn start<R: AsyncRuntime>(
     let is_sole_voter = raft.bootstrap(voters).await.map_err(StartError::Raft)?;
 
     // The tasks.
-    let transfer = Transfer::new(leadership.clone(), raft.clone(), reader.clone());
+    let transfer = Transfer::new(
+        leadership.clone(),
+        raft.clone(),
+        reader.clone(),
+        wal.clone(),
+        transport.clone(),
+    );
     let feature_levels = Arc::new(FeatureLevels {
         proposals: proposals.clone(),
         raft: raft.clone(),
         peer_progress: peer_progress.clone(),
     });
     let proposer = Proposer {
-        forwarder: Forwarder::new(
-            proposals.clone(),
-            leadership.clone(),
-            connectivity.clone(),
-            transport.clone(),
-            runtime.clone(),
-        ),
-        proposals,
-        leadership: leadership.clone(),
+        forwarder: Forwarder::new(proposals.clone(), transport.clone(), runtime.clone()),
+        proposals: proposals.clone(),
         raft: raft.clone(),
         feature_levels: feature_levels.clone(),
         runtime: runtime.clone(),
@@ -379,7 +387,6 @@ pub(super) async fn start<R: AsyncRuntime>(
         handshaker,
         divergence,
         leadership: leadership.clone(),
-        connectivity,
         peers: peers.clone(),
         feature_levels,
         raft: raft.clone(),
@@ -422,10 +429,10 @@ pub(super) async fn start<R: AsyncRuntime>(
     runtime.spawn_essential("the keep-alive task", leases.clone().run_keep_alives());
     runtime.spawn_essential("the lease expiry task", leases.run_expiry());
     runtime.spawn_essential("the membership task", reconciler.run());
-    runtime.spawn_essential(
-        "the leadership task",
-        leadership.clone().follow(raft.clone()),
-    );
+    runtime.spawn_essential("the route task", proposals.follow_route());
+    runtime.spawn_essential("the probe task", election.clone().run_probes());
+    runtime.spawn_essential("the campaign task", election.run_campaigns());
+    runtime.spawn(supervise(raft.clone(), runtime.supervisor.clone()));
     let own = Member {
         id: member_id,
         name: config.name.clone(),
@@ -473,6 +480,17 @@ pub(super) async fn start<R: AsyncRuntime>(
         );
     }
     Ok(node)
+}
+
+/// Fails the node if Raft stops by itself.
+async fn supervise(raft: raft::Raft, supervisor: Supervisor) {
+    let reason = raft
+        .stopped()
+        .await
+        .unwrap_or("see the preceding log lines".to_owned());
+    if !supervisor.has_reached(Phase::ShuttingDown) {
+        supervisor.fail(format!("raft stopped unexpectedly: {reason}"));
+    }
 }
 
 fn hub_options(config: &Config) -> watch::Options {

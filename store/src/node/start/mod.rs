@@ -45,7 +45,6 @@ use crate::storage::compactor::Retention;
 use crate::storage::data_dir::Identity;
 use crate::storage::databases::Databases;
 use crate::storage::disk_monitor::{self, DiskSpace};
-use crate::storage::fsync_latency::FsyncLatency;
 use crate::storage::instrumented::{self, Closed, OpenEnginesGuard, TimedEngine};
 use crate::storage::quota::Quota;
 use crate::storage::write_gate::WriteGate;
@@ -143,7 +142,6 @@ impl Opened {
             reclaim: matches!(config.auto_compaction, Some(Retention::WithinQuota(_)))
                 .then(Default::default),
             space: Arc::default(),
-            fsync_latency: FsyncLatency::new(config.election_timeout),
         });
         let peers = peers::peers(
             &config,
@@ -351,12 +349,7 @@ fn start_node(
     );
 
     let started = Instant::now();
-    let dir = instrumented::timed_wal(
-        storage.wal.clone(),
-        metrics.clone(),
-        write_gate.clone(),
-        services.clock.clone(),
-    );
+    let dir = instrumented::timed_wal(storage.wal.clone(), metrics.clone());
     let wal_options = WalOptions {
         segment_bytes: storage.log_bytes,
         tail_bytes: bytes(memory.log_tail),

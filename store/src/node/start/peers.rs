@@ -24,7 +24,7 @@ use crate::storage::peer_progress;
 use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport;
 use crate::transport::addresses::PeerAddresses;
-use crate::transport::client::{GrpcTransport, PeerClientConfig};
+use crate::transport::client::{GrpcTransport, PeerClientConfig, SLOW_LINK_FACTOR};
 use crate::transport::handshake::{Handshaker, unsupported_feature_level};
 use crate::transport::identity::IdentityVerifier;
 use crate::transport::server::{MAX_MESSAGE_BYTES, PeerService};
@@ -216,7 +216,7 @@ pub(super) fn peers(
                 max_connections: MAX_PEER_CONNECTIONS.min(files.connections),
                 max_partial_body_bytes: MAX_MESSAGE_BYTES,
                 keepalive_interval: Some(timeout),
-                keepalive_timeout: timeout,
+                keepalive_timeout: timeout * SLOW_LINK_FACTOR,
                 endpoint: "peer",
                 max_frame_bytes: 1 << 20,
                 ..listener::Options::default()

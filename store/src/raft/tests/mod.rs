@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast_state::fs::RealFs;
 use holdfast_state::lease::LeaseChange;
 use holdfast_state::wal::{Wal, WalOptions};
-use holdfast_state::{CommandResult, Reader, StateMachine};
+use holdfast_state::{CommandResult, LogId, Reader, StateMachine};
 use openraft::impls::TokioRuntime;
 
 use super::{LogStorage, StateMachineAdapter, executor};
@@ -24,8 +24,8 @@ use crate::watch::{self, Hub, Identity};
 
 impl Observer for () {
     fn leases_changed(&self, _: &[LeaseChange]) {}
-    fn applied(&self, _: u64, _: Vec<CommandResult>) {}
-    fn snapshot_installed(&self, _: u64) {}
+    fn applied(&self, _: LogId, _: Vec<CommandResult>) {}
+    fn snapshot_installed(&self, _: LogId) {}
 }
 
 /// The workers behind the adapters. Dropping them stops them, without a flush.
@@ -99,7 +99,7 @@ impl Workers {
             self.wal.clone(),
             Arc::default(),
             Supervisor::default(),
-            || {},
+            Vec::new(),
         )
     }
 

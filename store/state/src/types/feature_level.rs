@@ -13,8 +13,11 @@ use holdfast_proto::command::{AuthChange, MemberChange};
 /// The oldest supported level, at which a new cluster starts. Lower levels belong to versions that were never released.
 pub const OLDEST: u32 = 10;
 
-/// The highest level of this version. It increases with each addition to the log or the database.
-pub const FEATURE_LEVEL: u32 = OLDEST;
+/// A leader appends forwarded commands only in their term and in their order, so that a follower may repeat them.
+pub const ORDERED_FORWARDING: u32 = 11;
+
+/// The highest level of this version. It increases with each addition to the log, the database or the peer protocol.
+pub const FEATURE_LEVEL: u32 = ORDERED_FORWARDING;
 
 /// The level of a simulated next version, for tests. It supports one more command, [`Op::NextPut`].
 #[cfg(feature = "next-version")]

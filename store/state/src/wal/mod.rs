@@ -337,6 +337,11 @@ impl Wal {
         self.shared.preallocator.is_waiting_for_space()
     }
 
+    /// Returns whether the entries from `index` on can be read without I/O.
+    pub fn is_cached(&self, index: u64) -> bool {
+        index >= self.shared.state.lock().tail_first()
+    }
+
     /// The size of the cached entries.
     pub fn tail_bytes(&self) -> usize {
         self.shared.state.lock().tail_bytes

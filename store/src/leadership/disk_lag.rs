@@ -1,0 +1,70 @@
+//! Detects that this member's disk lags behind those of a quorum.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// The appends that the WAL has not synced yet.
+#[derive(Default)]
+pub(super) struct DiskLag(VecDeque<Append>);
+
+struct Append {
+    last_index: u64,
+    at: Duration,
+    committed_at: Option<Duration>,
+}
+
+impl DiskLag {
+    pub(super) fn appended(&mut self, last_index: u64, at: Duration) {
+        self.0.push_back(Append {
+            last_index,
+            at,
+            committed_at: None,
+        });
+    }
+
+    pub(super) fn committed(&mut self, index: u64, now: Duration) {
+        let pending = self
+            .0
+            .iter_mut()
+            .rev()
+            .take_while(|append| append.committed_at.is_none());
+        for append in pending.filter(|append| append.last_index <= index) {
+            append.committed_at = Some(now);
+        }
+    }
+
+    /// The oldest append is synced.
+    pub(super) fn synced(&mut self) {
+        self.0.pop_front();
+    }
+
+    /// Returns whether a sync has taken `min`, and three times as long as the commit without it. An equally slow disk
+    /// needs at most twice as long, if it has just begun another sync.
+    pub(super) fn is_lagging(&self, min: Duration, now: Duration) -> bool {
+        self.0.front().is_some_and(|append| {
+            let commit_time = append.committed_at.map(|at| at.saturating_sub(append.at));
+            commit_time.is_some_and(|time| now >= append.at + min.max(time * 3))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_disk_lags_only_behind_faster_ones() {
+        let ms = Duration::from_millis;
+        let is_lagging = |committed_at: Option<u64>, now| {
+            let mut lag = DiskLag::default();
+            lag.appended(4, ms(0));
+            lag.appended(5, ms(0));
+            committed_at.inspect(|&at| lag.committed(5, ms(at)));
+            lag.synced();
+            lag.is_lagging(ms(200), ms(now))
+        };
+        assert!(!is_lagging(None, 10_000), "the others are no faster");
+        assert!(!is_lagging(Some(1), 199) && is_lagging(Some(1), 200));
+        assert!(!is_lagging(Some(1_000), 2_000) && is_lagging(Some(1_000), 3_000));
+    }
+}
