@@ -71,7 +71,7 @@ impl RunConfig {
             clients: 3,
             long_values: 0,
             timeout_ms: 3_000,
-            election_timeout_ms: if is_holdfast(binary) { 700 } else { 1_000 },
+            election_timeout_ms: 1_000,
             converge_ms: if is_holdfast(binary) { 5_000 } else { 15_000 },
             has_network: super::network::unsupported_reason().is_none(),
             delays: Delays::default(),

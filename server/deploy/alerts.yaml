@@ -8,6 +8,11 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: '{{ $labels.instance }} has no leader, and rejects reads and writes.'
+  - alert: HoldfastClusterSuperseded
+    expr: holdfast_cluster_superseded{job="holdfast"} == 1
+    labels: {severity: critical}
+    annotations:
+      summary: '{{ $labels.instance }} may belong to a cluster that a recovery or a restore has replaced. If so, stop it.'
   - alert: HoldfastMemberDown
     expr: up{job="holdfast"} == 0
     for: 3m

@@ -2,12 +2,14 @@
 
 use std::future::Future;
 use std::io;
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use holdfast_etcd::grpc;
 use holdfast_net::dialer;
 use holdfast_net::dialer::{Channel, Connection, Dialer};
+use holdfast_net::url::parse_host_port;
 use holdfast_proto::etcd::etcdserverpb::cluster_client::ClusterClient;
 use holdfast_proto::etcd::etcdserverpb::maintenance_client::MaintenanceClient;
 use holdfast_proto::etcd::etcdserverpb::{
@@ -154,6 +156,18 @@ pub(crate) fn role(response: Option<&StatusResponse>) -> &'static str {
 
 pub(crate) fn id_of(status: &StatusResponse) -> u64 {
     status.header.as_ref().map_or(0, |header| header.member_id)
+}
+
+/// Returns whether anything accepts TCP connections at a URL. This blocks.
+pub(crate) fn is_listening(url: &str) -> bool {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    let addresses = parse_host_port(url)
+        .ok()
+        .and_then(|address| address.to_socket_addrs().ok());
+    addresses
+        .into_iter()
+        .flatten()
+        .any(|address| TcpStream::connect_timeout(&address, TIMEOUT).is_ok())
 }
 
 /// Describes a connection error in terms of these flags.

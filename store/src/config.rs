@@ -38,6 +38,9 @@ pub struct Config {
     pub initial_cluster: Vec<(String, String)>,
     /// Whether the member joins an existing cluster instead of forming a new one.
     pub is_joining: bool,
+    /// Whether a member that has data starts although it finds no quorum, so that it can report its status and be backed
+    /// up. It is [`Readiness::Starting`](crate::request::Readiness::Starting) until it has caught up.
+    pub starts_without_quorum: bool,
     /// Whether membership changes that would endanger the quorum are rejected.
     pub is_reconfig_strict: bool,
     /// The maximum number of learners.
@@ -90,6 +93,7 @@ impl Default for Config {
             initial_advertise_peer_urls: vec!["http://localhost:2380".to_owned()],
             initial_cluster: Vec::new(),
             is_joining: false,
+            starts_without_quorum: false,
             is_reconfig_strict: true,
             max_learners: 1,
             initial_cluster_token: "etcd-cluster".to_owned(),

@@ -105,7 +105,7 @@ pub mod start {
 /// Requests on behalf of a caller, such as [`Store::propose`]: their context, results and detailed errors.
 pub mod request {
     pub use crate::membership::MembershipError;
-    pub use crate::node::{Read, RequestContext, Timings};
+    pub use crate::node::{Read, Readiness, RequestContext, Timings};
     pub use crate::storage::defragment::DefragmentError;
     pub use crate::types::{
         KeepAliveResult, LeaderView, LeaseTtlStatus, NodeError, NodeStatus, PeerStatus,
@@ -120,7 +120,7 @@ pub mod data_dir {
     pub use crate::membership::ids::recovered_cluster_id;
     pub use crate::storage::data_dir::{
         DataDir, DataDirError, Identity, RecoveryDir, existing_database, existing_wal,
-        is_quarantined, lock_holder,
+        is_quarantined, lineage, lock_holder, supersede,
     };
 }
 

@@ -38,6 +38,7 @@ mod registry;
 mod request;
 mod response;
 mod server;
+mod shutdown;
 pub mod storage;
 mod webhook;
 

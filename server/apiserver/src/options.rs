@@ -272,6 +272,9 @@ pub trait Host: Send + Sync {
     /// API servers.
     fn client_ca(&self) -> String;
 
+    /// Returns whether the member has not caught up with a quorum since it started.
+    fn is_starting(&self) -> bool;
+
     /// Sets or clears a problem that the member's status reports.
     fn set_warning(&self, warning: Option<&'static str>);
 

@@ -131,6 +131,7 @@ impl ApiServer {
             auth_options: auth_options.clone(),
             metrics: metrics.clone(),
             decode_budget: DecodeBudget::default(),
+            shutdown: Default::default(),
         };
         let handler = Handler {
             storage,
@@ -184,6 +185,17 @@ impl ApiServer {
     pub async fn rotate_signing_key(&self, retires_old_keys: bool) -> Result<(), String> {
         let rotated = controllers::signing_key::rotate(&self.handler.registry, retires_old_keys);
         rotated.await.map_err(|error| error.message)
+    }
+
+    /// Begins a graceful shutdown: fails `/readyz`, and withdraws this member from the `default/kubernetes` Service.
+    pub async fn announce_shutdown(&self) {
+        self.handler.registry.shutdown.announce();
+        controllers::endpoint_reconciler::withdraw(&self.handler.registry).await;
+    }
+
+    /// Ends all watches, within three seconds. Their clients resume on another member.
+    pub fn end_watches(&self) {
+        self.handler.registry.shutdown.drain();
     }
 
     /// Flushes the audit log. Call it on shutdown.

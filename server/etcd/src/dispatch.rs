@@ -21,6 +21,15 @@ const LEARNER_RPCS: [Rpc; 6] = [
     Rpc::HealthWatch,
 ];
 
+/// The RPCs that a member serves before it has caught up with a quorum.
+const STARTING_RPCS: [Rpc; 5] = [
+    Rpc::Status,
+    Rpc::MemberList,
+    Rpc::Snapshot,
+    Rpc::HealthCheck,
+    Rpc::HealthWatch,
+];
+
 /// Serves a call from a gRPC client or from the JSON gateway.
 pub(crate) async fn dispatch(
     service: &Service,
@@ -40,6 +49,25 @@ pub(crate) async fn dispatch(
     let Some(rpc) = rpc else {
         return codec::error_response(&status::unknown_method(path));
     };
+    if service.store.is_starting() && !STARTING_RPCS.contains(&rpc) {
+        // Only after a learner's error do clients retry a write on another member.
+        let is_write = matches!(
+            rpc,
+            Rpc::Put
+                | Rpc::DeleteRange
+                | Rpc::Txn
+                | Rpc::Compact
+                | Rpc::LeaseGrant
+                | Rpc::LeaseRevoke
+        );
+        if is_write && !service.store.is_isolated() {
+            return codec::error_response(&status::NOT_SUPPORTED_FOR_LEARNER);
+        }
+        if !is_write {
+            Box::pin(service.delay_retry()).await;
+        }
+        return codec::error_response(&status::NO_LEADER);
+    }
     // Rare calls and large futures are boxed, because every stream's task is as large as the largest arm.
     macro_rules! boxed {
         ($handler:expr) => {

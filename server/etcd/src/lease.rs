@@ -141,7 +141,11 @@ where
 {
     let method = service.method_metrics(Rpc::LeaseKeepAlive);
     let limit = service.store.config().max_request_bytes + GRPC_OVERHEAD_BYTES;
+    let mut draining = service.draining.clone();
     Ok(KeepAliveStream {
+        draining: Box::pin(
+            async move { drop(draining.wait_for(|is_draining| *is_draining).await) },
+        ),
         messages: MessageReader::new(inbound, limit, method.clone()),
         is_half_closed: false,
         requests: Vec::new(),
@@ -176,6 +180,8 @@ pub(crate) struct KeepAliveStream<B> {
     is_half_closed: bool,
     requests: Vec<PendingKeepAlive>,
     batch: Option<BatchFuture>,
+    /// Resolves when the client should open another stream, on another member.
+    draining: Pin<Box<dyn Future<Output = ()> + Send>>,
     guard: RegistryGuard,
     store: Store,
     caller: Caller,
@@ -206,6 +212,10 @@ where
                 }
             }
             if this.batch.is_none() {
+                if this.draining.as_mut().poll(context).is_ready() {
+                    this.draining = Box::pin(std::future::ready(()));
+                    return Poll::Ready(Some(Err(status::STOPPED)));
+                }
                 if this.requests.is_empty() {
                     return match this.is_half_closed {
                         true => Poll::Ready(None),

@@ -25,15 +25,15 @@ pub struct Router {
 pub struct HttpOnlyRouter(pub Arc<Router>);
 
 impl Router {
-    /// Creates the router of a node. `stopping` becomes true when shutdown begins.
+    /// Creates the router of a node. `draining` becomes true once the clients have been told to reconnect elsewhere.
     pub fn new(
         store: Store,
         http: HttpHandler,
         authenticator: Authenticator,
         options: Options,
-        stopping: Receiver<bool>,
+        draining: Receiver<bool>,
     ) -> Arc<Self> {
-        let service = Service::new(store, authenticator, options, stopping);
+        let service = Service::new(store, authenticator, options, draining);
         Arc::new(Self { service, http })
     }
 

@@ -130,7 +130,7 @@ fn invalid_subcommand_arguments_are_rejected() {
         ("dev --data-dir=", "--data-dir"),
         ("dump --form=3", "'--from'"),
         ("recover d", "'d'"),
-        ("recover --force", "'--force'"),
+        ("recover --now", "'--now'"),
         ("snapshot status", "<FILE>"),
         ("snapshot status a b", "'b'"),
         ("snapshot status f --nothing", "'--nothing'"),
@@ -215,7 +215,7 @@ fn no_arguments_configure_a_local_node() {
         "127.0.0.1:2379"
     );
     assert_eq!(config.store.heartbeat_interval, Duration::from_millis(100));
-    assert_eq!(config.store.election_timeout, Duration::from_millis(700));
+    assert_eq!(config.store.election_timeout, Duration::from_secs(1));
     assert_eq!(config.store.request_timeout, Duration::from_secs(7));
     assert_eq!(config.store.max_request_bytes, 1_572_864);
     assert_eq!(config.store.quota_backend_bytes, 2 << 30);

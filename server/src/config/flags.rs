@@ -216,6 +216,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
     "max-concurrent-streams" Int(1, U32_MAX), "4294967295" Supported "Maximum number of concurrent streams per client connection.";
     "grpc-keepalive-min-time" Duration, "5s" NoEffect "Minimum interval between a client's pings.";
     "grpc-keepalive-interval" Duration, "2h" Supported "Interval between pings on an idle client connection; 0 disables them.";
+    "shutdown-delay-duration" Duration, "0s" Supported "How long to keep serving after a SIGTERM has failed /readyz, so that load balancers notice.";
     "grpc-keepalive-timeout" Duration, "20s" Supported "Timeout of a keepalive ping.";
     "quota-backend-bytes" Int(i64::MIN, MAX), "0" Supported "Database size above which writes are rejected; 0 means 2 GiB, negative means no limit.";
     "auto-compaction-mode" Choice(&["periodic", "revision"]), "periodic" Supported "Unit of --auto-compaction-retention: time (periodic) or revisions.";
@@ -273,7 +274,7 @@ pub(crate) const FLAGS: &[Flag] = flags! {
 
     [Tuning]
     "heartbeat-interval" Int(1, 50_000), "100" Supported "Heartbeat interval in milliseconds.";
-    "election-timeout" Int(1, 50_000), "700" Supported "Election timeout in milliseconds; at least 5 heartbeat intervals.";
+    "election-timeout" Int(1, 50_000), "1000" Supported "Election timeout in milliseconds; at least 5 heartbeat intervals.";
     "watch-progress-notify-interval" Duration, "10m" Supported "Interval of progress notifications for idle watchers that request them.";
     "feature-gates" Str, "" NoEffect "Feature gates, as Name=true,... Known names are accepted.";
     "snapshot-count" Int(0, MAX), "10000" NoEffect "Entries between snapshots; Holdfast counts bytes instead.";

@@ -101,6 +101,8 @@ pub struct Config {
     pub keepalive_timeout: Duration,
     /// The deadline of Kubernetes requests.
     pub api_request_timeout: Duration,
+    /// How long a stopping member keeps serving after it has failed its readiness checks.
+    pub shutdown_delay: Duration,
     /// Requests slower than this are logged.
     pub slow_request: Duration,
     /// Whether latency histograms are kept for each gRPC method.
@@ -494,6 +496,7 @@ impl Config {
             max_concurrent_streams: values.number("max-concurrent-streams"),
             keepalive_interval: (!keepalive_interval.is_zero()).then_some(keepalive_interval),
             keepalive_timeout: values.duration("grpc-keepalive-timeout"),
+            shutdown_delay: values.duration("shutdown-delay-duration"),
             api_request_timeout: api::request_timeout(values)?,
             slow_request: values.duration("warning-unary-request-duration"),
             has_extensive_metrics: values.string("metrics") == "extensive",
@@ -522,6 +525,7 @@ impl Config {
                 listen_peer_urls,
                 initial_cluster,
                 is_joining,
+                starts_without_quorum: true,
                 is_reconfig_strict: values.boolean("strict-reconfig-check"),
                 max_learners: values.number("max-learners"),
                 initial_cluster_token: values.string("initial-cluster-token").to_owned(),

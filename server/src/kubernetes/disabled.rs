@@ -44,6 +44,14 @@ impl ApiServer {
         match *self {}
     }
 
+    pub(crate) async fn announce_shutdown(&self) {
+        match *self {}
+    }
+
+    pub(crate) fn end_watches(&self) {
+        match *self {}
+    }
+
     pub(crate) fn flush_audit_log(&self) {
         match *self {}
     }

@@ -15,8 +15,9 @@ pub(crate) use holdfast_apiserver::ApiServer;
 use holdfast_apiserver::options::{Host, Options};
 use holdfast_apiserver::storage::encryption::EncryptionConfig;
 use holdfast_apiserver::{AuthConfig, audit};
-use holdfast_store::metrics;
+use holdfast_store::request::Readiness;
 use holdfast_store::version::HOLDFAST_VERSION;
+use holdfast_store::{Store, metrics};
 use tokio::runtime::Handle;
 
 pub(crate) use self::node_parts::NodeParts;
@@ -86,8 +87,17 @@ pub(crate) fn start(
     let store = node.store.clone();
     let storage = Arc::new(NodeStorage::new(store.clone()));
     storage.check_ownership()?;
-    files.encryption.verify(&*storage)?;
-    let storage = files.encryption.wrap(storage);
+    let encryption = Arc::new(files.encryption);
+    if store.is_starting() {
+        runtime.spawn(verify_when_ready(
+            store.clone(),
+            storage.clone(),
+            encryption.clone(),
+        ));
+    } else {
+        encryption.verify(&*storage)?;
+    }
+    let storage = encryption.wrap(storage);
     let ui = Box::new(ui::Ui {
         base: crate::ui::Ui::new(store.clone(), node.dialer.clone()),
         store: store.clone(),
@@ -120,9 +130,32 @@ pub(crate) fn start(
     Ok(Some(api))
 }
 
+/// Checks the stored objects once the member has caught up. Until then they may be encrypted with a retired key.
+async fn verify_when_ready(
+    store: Store,
+    storage: Arc<NodeStorage>,
+    encryption: Arc<EncryptionConfig>,
+) {
+    if store
+        .readiness()
+        .wait_for(|readiness| *readiness == Readiness::Ready)
+        .await
+        .is_ok()
+        && let Err(error) = storage
+            .check_ownership()
+            .and_then(|()| encryption.verify(&*storage))
+    {
+        store.stop_with_error(error);
+    }
+}
+
 impl Host for NodeParts {
     fn client_ca(&self) -> String {
         (self.client_ca)()
+    }
+
+    fn is_starting(&self) -> bool {
+        self.store.is_starting()
     }
 
     fn set_warning(&self, warning: Option<&'static str>) {

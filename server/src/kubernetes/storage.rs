@@ -274,7 +274,7 @@ impl Storage for NodeStorage {
     }
 
     fn has_leader(&self) -> bool {
-        self.store.status().has_leader
+        !self.store.is_isolated()
     }
 
     fn cut_off(&self) -> tokio::sync::watch::Receiver<bool> {

@@ -6,6 +6,7 @@
 //! Logging never blocks on an output (see `queue.rs`), so [`flush`] must be called before the process exits.
 
 mod queue;
+mod repeats;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt::{self, Write as _};
@@ -28,6 +29,7 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 
 pub(crate) use self::queue::Queue;
+use self::repeats::Repeats;
 
 /// The queue capacity of each output.
 const QUEUE_BYTES: usize = 1 << 20;
@@ -213,7 +215,10 @@ fn subscriber(
         metadata.is_event() && level_of(metadata).is_some_and(|found| found <= level)
     };
     let output = tracing_subscriber::fmt::layer()
-        .event_format(format)
+        .event_format(Formatter {
+            format,
+            repeats: Repeats::default(),
+        })
         .with_writer(Outputs(queues));
     tracing_subscriber::registry()
         .with(output)
@@ -268,7 +273,12 @@ impl Write for EventWriter<'_> {
     }
 }
 
-impl<S, N> FormatEvent<S, N> for Format
+struct Formatter {
+    format: Format,
+    repeats: Repeats,
+}
+
+impl<S, N> FormatEvent<S, N> for Formatter
 where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
@@ -282,7 +292,14 @@ where
         let metadata = event.metadata();
         let mut record = Record::default();
         event.record(&mut record);
-        let mut line = record.line(*self, level_name(metadata), &caller(metadata));
+        if !metadata.target().starts_with("holdfast") && *metadata.level() <= Level::WARN {
+            match self.repeats.admit(metadata.callsite(), Instant::now()) {
+                None => return Ok(()),
+                Some(0) => {}
+                Some(suppressed) => record.fields.push(("suppressed", suppressed.into())),
+            }
+        }
+        let mut line = record.line(self.format, level_name(metadata), &caller(metadata));
         if metadata.target().starts_with("openraft") {
             line = hex_member_ids(&line);
         }
@@ -614,12 +631,12 @@ mod tests {
     }
 
     #[test]
-    fn libraries_are_one_level_quieter() {
+    fn libraries_are_one_level_quieter_and_do_not_repeat_themselves() {
         let emit = || {
             tracing::debug!(target: "openraft::core", "chatter");
             tracing::debug!("a detail of the node");
             tracing::info!(target: "openraft::core", "notice");
-            tracing::warn!(target: "openraft::core", "problem");
+            (0..3).for_each(|_| tracing::warn!(target: "openraft::core", "problem"));
         };
         let at_info = logged(LevelFilter::INFO, Format::Json, emit);
         assert_eq!(at_info.len(), 1);

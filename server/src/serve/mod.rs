@@ -98,7 +98,8 @@ impl StartError {
 pub struct Running {
     listeners: Vec<Listeners>,
     shards: Shards,
-    stopping: tokio::sync::watch::Sender<bool>,
+    shutdown_delay: Duration,
+    draining: tokio::sync::watch::Sender<bool>,
     api: Option<Arc<ApiServer>>,
     /// The last field, so that it is dropped after everything that uses the store.
     store: Store,
@@ -144,20 +145,34 @@ impl Running {
         &self.store
     }
 
-    /// Shuts down gracefully: stops accepting requests, drains those in flight, then stops Raft and flushes the state.
+    /// Shuts down so that clients do not notice: fails the readiness checks, transfers leadership, tells the clients to
+    /// reconnect, finishes their requests as a follower, and only then stops Raft and flushes the state.
     pub async fn stop(self) {
         self.stop_within(DRAIN_TIMEOUT).await;
     }
 
     /// Like [`stop`](Self::stop), but waits at most `timeout` for connections to drain.
-    pub async fn stop_within(self, mut timeout: Duration) {
-        self.stopping.send_replace(true);
-        // Watches never end on their own. Close them now, so that shutdown does not wait for their connections.
+    pub async fn stop_within(mut self, timeout: Duration) {
+        self.store.announce_shutdown();
+        if let Some(api) = &self.api {
+            api.announce_shutdown().await;
+        }
+        self.store.step_down().await;
+        tokio::time::sleep(self.shutdown_delay).await;
+
+        let deadline = Instant::now() + timeout;
+        let remaining = || deadline.saturating_duration_since(Instant::now());
+        self.listeners.iter().for_each(Listeners::go_away);
+        self.draining.send_replace(true);
+        self.api.iter().for_each(|api| api.end_watches());
+        // Kubernetes requests depend on watches of the hub.
+        for listeners in self.listeners.split_off(API) {
+            listeners.stop(remaining()).await;
+        }
+        // This ends the watches of etcd clients.
         self.store.hub().close();
         for listeners in self.listeners {
-            let start_time = Instant::now();
-            listeners.stop(timeout).await;
-            timeout = timeout.saturating_sub(start_time.elapsed());
+            listeners.stop(remaining()).await;
         }
         self.store.clone().shutdown().await;
         self.shards.stop();
@@ -173,7 +188,8 @@ const HTTP: usize = 1;
 const METRICS: usize = 2;
 const API: usize = 3;
 
-/// Starts a node. On return, it is serving and has applied everything that was committed before it last stopped.
+/// Starts a node. On return, it is serving and has applied everything that was committed before it last stopped,
+/// unless it finds no quorum: see [`Store::readiness`].
 pub fn start(mut config: Config) -> Result<Running, StartError> {
     let files = rlimit::open_files()?;
     let tokens = TokenProvider::parse(&config.auth_token).map_err(ConfigError::Invalid)?;
@@ -227,7 +243,7 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     let tls_configs: Vec<_> = tls_configs.into_iter().flatten().collect();
     certificates::export_expiry(store.metrics(), tls_configs.clone());
 
-    let (stopping, stop_rx) = tokio::sync::watch::channel(false);
+    let (draining, draining_rx) = tokio::sync::watch::channel(false);
     let endpoints = Arc::new(Endpoints::new(store.clone(), config.store.request_timeout));
     let access = AccessController::new(&config.cors, &config.host_whitelist);
     let http_handler = HttpHandler::new(endpoints.clone(), access, config.has_gateway);
@@ -240,7 +256,13 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     );
     let authenticator = Authenticator::start(tokens, config.bcrypt_cost)?;
     store.sessions().reset(config.auth_token_ttl);
-    let service = Router::new(store.clone(), http_handler, authenticator, options, stop_rx);
+    let service = Router::new(
+        store.clone(),
+        http_handler,
+        authenticator,
+        options,
+        draining_rx,
+    );
     let shards = Shards::start(config.client_shards)?;
     shards.handles()[0].spawn(restarting("certificate monitor", move || {
         certificates::monitor_expiry(tls_configs.clone())
@@ -305,7 +327,8 @@ pub fn start(mut config: Config) -> Result<Running, StartError> {
     Ok(Running {
         listeners,
         shards,
-        stopping,
+        shutdown_delay: config.shutdown_delay,
+        draining,
         api,
         store,
     })

@@ -8,8 +8,10 @@ use std::time::Duration;
 use holdfast_net::rlimit;
 use holdfast_net::url::ListenUrl;
 use holdfast_store::data_dir::is_quarantined;
+use holdfast_store::request::Readiness;
 use holdfast_store::version::{ETCD_VERSION, HOLDFAST_VERSION};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 use super::banner::banner;
 use super::{API, CLIENTS, HTTP, METRICS, Running, StartError, quarantine, start, systemd};
@@ -19,6 +21,8 @@ use crate::{logging, managed};
 
 /// On a terminal, the log waits this long for the banner.
 const BANNER_TIMEOUT: Duration = Duration::from_secs(3);
+
+const READY_MESSAGE: &str = "ready to serve client requests";
 
 /// Runs a node until it receives a signal or hits a fatal error.
 pub fn run(mut config: Config) -> ExitCode {
@@ -81,7 +85,11 @@ fn serve(config: Config) -> ExitCode {
             Ok(Err(error)) => return fail(&error),
             Err(error) => return fail(&error.into()),
         };
-        tracing::info!("ready to serve client requests");
+        let unready_reason = running.store().unready_reason();
+        match &unready_reason {
+            None => tracing::info!("{READY_MESSAGE}"),
+            Some(reason) => tracing::warn!(reason, "serving only status, metrics and backups for now"),
+        }
         for bound in running.bound(CLIENTS) {
             let message = match (bound.schemes.plain, bound.schemes.tls) {
                 (true, false) => "serving client traffic insecurely; this is strongly discouraged!",
@@ -104,7 +112,14 @@ fn serve(config: Config) -> ExitCode {
         if saved_config.listen_api_urls.is_empty() {
             tracing::info!("the Kubernetes API is off; --listen-api-urls turns it on");
         }
-        systemd::notify("READY=1");
+        match unready_reason {
+            None => systemd::notify("READY=1"),
+            // Without a quorum, the boot of the machine must go on.
+            Some(reason) => {
+                systemd::notify(&format!("READY=1\nSTATUS={reason}"));
+                tokio::spawn(report_ready(running.store().readiness()));
+            }
+        }
         if io::stdout().is_terminal() || std::env::args_os().len() == 1 {
             // If this fails, there is no reader.
             let _ = writeln!(io::stdout(), "{}", banner(&saved_config, running.client_addr()));
@@ -132,6 +147,18 @@ fn serve(config: Config) -> ExitCode {
             }
         }
     })
+}
+
+/// Reports when a member that has started without a quorum is ready.
+async fn report_ready(mut readiness: watch::Receiver<Readiness>) {
+    if readiness
+        .wait_for(|readiness| *readiness == Readiness::Ready)
+        .await
+        .is_ok()
+    {
+        tracing::info!("{READY_MESSAGE}");
+        systemd::notify("STATUS=");
+    }
 }
 
 /// Re-executes the program with the same arguments and process ID. This frees the memory and threads of a quarantined

@@ -1,4 +1,4 @@
-//! A member without a quorum ends its watches, and sends its clients to other members.
+//! A member without a quorum ends its watches, and sends its clients to other members. So does one that stops.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -170,4 +170,78 @@ fn a_client_go_informer_moves_to_another_member() {
     cluster.partition(&[0]);
     create(&cluster, 1, "during");
     assert!(informer.wait().unwrap().success());
+}
+
+/// The clients act as a load balancer does: they leave a member when it fails `/readyz`.
+#[test]
+fn a_rolling_restart_fails_no_request() {
+    let mut cluster = Cluster::new(3)
+        .with_api()
+        .flag("--shutdown-delay-duration=1s");
+    for (index, flags) in cluster.flags.iter_mut().enumerate() {
+        flags.push(format!("--advertise-address=192.0.2.{index}"));
+    }
+    cluster.start_all();
+    let is_advertised = |cluster: &Cluster, index: usize| {
+        let endpoints = cluster.send(
+            (index + 1) % 3,
+            &get("/api/v1/namespaces/default/endpoints/kubernetes"),
+        );
+        endpoints.text().contains(&format!("192.0.2.{index}"))
+    };
+    let mut names = (0..).map(|number| format!("map-{number}"));
+    for index in 0..3 {
+        eventually("its address", || is_advertised(&cluster, index));
+        let watch = watch(&cluster, index, "");
+        let mut create = |cluster: &Cluster, index| {
+            let response = cluster.send(
+                index,
+                &post(CONFIG_MAPS, &config_map(&names.next().unwrap())),
+            );
+            assert_eq!(response.status, 201, "{}", response.text());
+        };
+        cluster.node(index).signal(rustix::process::Signal::TERM);
+        while cluster.send(index, &get("/readyz")).status == 200 {
+            create(&cluster, index);
+        }
+        create(&cluster, index);
+        while !cluster.node(index).has_exited() {
+            create(&cluster, (index + 1) % 3);
+        }
+        assert!(
+            watch
+                .rest()
+                .expect("the watch should end")
+                .iter()
+                .all(|event| event.name().starts_with("map-"))
+        );
+        assert!(
+            cluster
+                .node(index)
+                .logs_containing("cannot withdraw")
+                .is_empty()
+        );
+        eventually("its withdrawal", || !is_advertised(&cluster, index));
+        cluster.restart(index);
+    }
+}
+
+#[test]
+fn a_member_that_starts_without_a_quorum_serves_only_its_probes() {
+    let mut cluster = Cluster::new(3).election_timeout(500).with_api().started();
+    create(&cluster, 0, "before");
+    (0..3).for_each(|index| cluster.kill(index));
+    cluster.nodes[0] = Some(cluster.launch(0));
+    cluster.node(0).wait_for_log("serving the Kubernetes API");
+    for (path, status) in [
+        ("/livez", 200),
+        ("/readyz", 500),
+        ("/apis", 503),
+        ("/ui/", 503),
+        (CONFIG_MAPS, 503),
+    ] {
+        assert_eq!(cluster.send(0, &get(path)).status, status, "{path}");
+    }
+    cluster.restart(1);
+    cluster.send_until(0, &get(format!("{CONFIG_MAPS}/before")), 200);
 }

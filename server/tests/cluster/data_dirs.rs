@@ -222,7 +222,7 @@ async fn a_member_with_the_only_copy_of_a_write_keeps_it_and_can_be_recovered() 
     assert!(returned.terminate().success());
     let path = scenario.cluster.path(leader);
     let recovered = Command::new(env!("CARGO_BIN_EXE_holdfast-tested"))
-        .args(["recover", "--yes", "--data-dir"])
+        .args(["recover", "--yes", "--force", "--data-dir"])
         .arg(&path)
         .output()
         .unwrap();

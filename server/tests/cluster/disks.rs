@@ -38,33 +38,28 @@ async fn leader_with_a_full_disk_transfers_leadership_as_root() {
     cluster.nodes.clear();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn leader_with_a_slow_disk_transfers_leadership_as_root() {
     let mut cluster = Cluster::new(3).started();
     cluster.move_leader(0).await;
-    // A new leader persists its followers' votes before it replicates to them. If the disk were already slow, they
-    // would elect a new leader before this one could transfer leadership.
     cluster.put(0, "before", "value").await;
     cluster.wait_for_consistency().await;
     let _slow = Fault::new(cluster.node(0), &[], "fdatasync", "delay_enter=3500ms");
     let client = cluster.client(1).await;
-    let writes = tokio::spawn(async move {
-        loop {
-            let _ = client.put("meanwhile", "value").await;
-            // A put can fail without yielding, which would keep the runtime from shutting down.
-            tokio::task::yield_now().await;
-        }
-    });
-    // The disk is considered slow after ten seconds.
-    let line = tokio::task::block_in_place(|| {
-        cluster
-            .node(0)
-            .wait_for_log("transferring leadership to another member")
-    });
-    assert!(
-        line.contains("its fsyncs take longer than the election timeout"),
-        "{line}"
-    );
-    writes.abort();
+    client.put("meanwhile", "value").await.unwrap();
+    cluster
+        .node(0)
+        .wait_for_log("its fsyncs take much longer than those of the other members");
     wait_for_new_leader(&cluster).await;
+}
+
+#[tokio::test]
+async fn a_hung_disk_does_not_hold_up_the_shutdown_as_root() {
+    let mut cluster = Cluster::new(3).election_timeout(1000).started();
+    cluster.move_leader(0).await;
+    let _hung = Fault::new(cluster.node(1), &[], "fdatasync", "delay_enter=600s");
+    cluster.put(0, "meanwhile", "value").await;
+    cluster.node(1).signal(rustix::process::Signal::TERM);
+    cluster.node(1).wait_for_log("the shutdown ends without it");
+    cluster.node(1).wait_for_log("\"stopped\"");
 }

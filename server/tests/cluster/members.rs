@@ -603,6 +603,32 @@ async fn a_member_far_behind_installs_a_snapshot_while_writes_continue() {
     cluster.wait_for_consistency().await;
 }
 
+#[tokio::test]
+async fn a_member_that_was_down_catches_up_from_the_log() {
+    use rand::{RngCore as _, SeedableRng as _};
+    let mut cluster = Cluster::new(3).started();
+    cluster.move_leader(0).await;
+    let (client, mut value) = (cluster.client(0).await, vec![0; 1 << 20]);
+    let mut random = rand::rngs::StdRng::seed_from_u64(holdfast_testkit::seed());
+    // It misses more than is always retained, but less than the state.
+    for number in 0..320 {
+        if number == 64 {
+            cluster.wait_for_consistency().await;
+            cluster.kill(1);
+        }
+        random.fill_bytes(&mut value);
+        client.put(number.to_string(), value.clone()).await.unwrap();
+    }
+    cluster.restart(1);
+    cluster.wait_for_consistency().await;
+    assert!(
+        cluster
+            .node(1)
+            .logs_containing("installed a snapshot")
+            .is_empty()
+    );
+}
+
 #[test]
 fn a_peer_of_another_cluster_is_rejected_and_logged_once() {
     let mut cluster = Cluster::new(3).started();

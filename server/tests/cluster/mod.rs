@@ -4,6 +4,7 @@ mod auth;
 mod clients;
 mod data_dirs;
 mod disks;
+mod failover;
 mod forged_messages;
 mod kubernetes;
 mod managed;

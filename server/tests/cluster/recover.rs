@@ -6,8 +6,10 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use holdfast_testkit::raw::Client;
-use holdfast_testkit::{Cluster, NAMES, Node, eventually_async};
+use holdfast_testkit::{Cluster, NAMES, Node, eventually_async, http};
 use tempfile::TempDir;
+
+use crate::cluster::clients::Clients as _;
 
 /// How long to wait to confirm that something does not happen.
 const QUIET_PERIOD: Duration = Duration::from_secs(3);
@@ -77,6 +79,17 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
         "{error}"
     );
 
+    cluster.kill(survivor);
+    let (code, _, error) = recover(&path, &["--yes"]);
+    assert!(
+        code == Some(1) && error.contains("can form a quorum"),
+        "{error}"
+    );
+    cluster.restart(survivor);
+    cluster.move_leader(survivor).await;
+    let writer = cluster.client(survivor).await;
+    let revision = writer.list("key-0").await.unwrap().header.unwrap().revision;
+
     // Lose the other members. The next write reaches only the survivor's log and is never acknowledged.
     let [lost, returning] = [1, 2].map(|step| (survivor + step) % NAMES.len());
     cluster.kill(lost);
@@ -109,7 +122,7 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
         format!("{} (", NAMES[returning]),
         "the first removes".to_owned(),
         "not known to be committed".to_owned(),
-        "Never start another old member".to_owned(),
+        "Fence the other members".to_owned(),
         "nothing was changed".to_owned(),
     ] {
         assert!(plan.contains(&expected), "{expected}: {plan}");
@@ -141,7 +154,12 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
         assert!(reader.get(key.clone()).await.unwrap().is_some(), "{key}");
     }
     assert!(reader.get("unanswered").await.unwrap().is_some());
+    let compacted = reader.list_at("key-0", revision).await.unwrap_err();
+    assert!(compacted.message().contains("compacted"), "{compacted}");
+    let mut watch = reader.stream_with_leader("after").await.unwrap();
     reader.put("after", "value").await.unwrap();
+    while watch.next().await.unwrap().events.is_empty() {}
+    assert!(reader.get("after").await.unwrap().unwrap().mod_revision > revision + 1_000_000_000);
     let (_, list) = etcdctl(&survivor_node.endpoint, &["member", "list"]);
     assert_eq!(list.lines().count(), 1, "{list}");
     let old_cluster = plan.split("in cluster ").nth(1).unwrap();
@@ -154,7 +172,14 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     let term = reader.status().await.unwrap().raft_term;
     let mut old = cluster.launch(returning);
     let rejection = survivor_node.wait_for_log("rejected a peer");
-    assert!(rejection.contains(" belongs to cluster "), "{rejection}");
+    assert!(rejection.contains(" was superseded "), "{rejection}");
+    // Without TLS, it only raises an alert.
+    old.wait_for_log("This member keeps serving");
+    assert!(
+        http::get(&old.endpoint, "/metrics")
+            .body
+            .contains("holdfast_cluster_superseded 1")
+    );
     tokio::time::sleep(QUIET_PERIOD).await;
     reader.put("beside", "value").await.unwrap();
     assert_eq!(reader.status().await.unwrap().raft_term, term);
@@ -201,6 +226,44 @@ async fn a_surviving_member_becomes_a_new_cluster_with_its_whole_log() {
     let found = client(&other).await.get("from-new").await.unwrap();
     assert!(found.is_some());
     drop(new);
+}
+
+#[tokio::test]
+async fn an_old_majority_with_tls_stops_serving_until_the_operator_reverts_that() {
+    let (mut cluster, _ca) = crate::cluster::tls::prepare();
+    cluster.start_all();
+    cluster.put(0, "before", "value").await;
+    cluster.wait_for_consistency().await;
+    (0..3).for_each(|index| cluster.kill(index));
+    assert_eq!(recover(&cluster.path(0), &["--yes"]).0, Some(0));
+    cluster.restart(0);
+    cluster.nodes[1] = Some(cluster.launch(1));
+    cluster.node(1).wait_for_log("To return to the old cluster");
+    // The third member can learn it only from the second.
+    cluster.kill(0);
+    cluster.nodes[2] = Some(cluster.launch(2));
+    cluster.node(2).wait_for_log("To return to the old cluster");
+    for index in [1, 2] {
+        assert!(
+            cluster
+                .node(index)
+                .logs_containing("ready to serve")
+                .is_empty()
+        );
+        cluster.kill(index);
+        std::fs::remove_file(cluster.path(index).join("member/quarantined")).unwrap();
+    }
+    cluster.nodes[1] = Some(cluster.launch(1));
+    cluster.restart(2);
+    assert!(
+        cluster
+            .client(2)
+            .await
+            .get("before")
+            .await
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[test]

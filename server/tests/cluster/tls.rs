@@ -30,7 +30,7 @@ fn flags(ca: &CertificateAuthority, name: &str) -> Vec<String> {
 }
 
 /// Configures three members, each with its own address and certificate, without starting them.
-fn prepare() -> (Cluster, CertificateAuthority) {
+pub(super) fn prepare() -> (Cluster, CertificateAuthority) {
     let mut cluster = Cluster::new(3).election_timeout(700);
     let ca = CertificateAuthority::new(cluster.dir.path(), "ca");
     ca.revoke("crl", &["revoked"]);

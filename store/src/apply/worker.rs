@@ -201,6 +201,9 @@ impl ApplyWorker {
             .commands
             .fetch_add(outcome.results.len() as u64, Ordering::Relaxed);
         self.outputs.observer.applied(last, outcome.results);
+        if let Some(revision) = outcome.bumped_to {
+            self.outputs.hub.jumped(revision);
+        }
         if !outcome.changes.is_empty() {
             self.outputs.hub.publish(outcome.changes);
         }

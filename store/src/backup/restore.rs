@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use holdfast_state::backup::bolt::read::Database;
 use holdfast_state::backup::import;
@@ -25,9 +26,23 @@ use crate::version::ETCD_CLUSTER_VERSION;
 /// The Raft log starts after this entry, which represents the contents of the snapshot.
 const APPLIED: LogId = LogId { term: 1, index: 1 };
 
-/// Kubernetes clients resume from revisions later than the backup. This covers more than a week at 1,500 writes per
-/// second.
-const KUBERNETES_BUMP: i64 = 1_000_000_000;
+/// Clients resume from revisions later than the backup. This covers more than a week at 1,500 writes per second.
+const MIN_BUMP: i64 = 1_000_000_000;
+
+/// No cluster sustains this many writes per second.
+const BUMP_PER_SECOND: i64 = 100_000;
+
+/// The first second of 2026.
+const BUMP_EPOCH: Duration = Duration::from_secs(1_767_225_600);
+
+/// Returns how far a recovery or a restore raises the revision: 10^9, and 100,000 more for each second since 2026 began.
+/// So a second restore of one backup starts above the revisions of the first, and a wrong clock leaves at least 10^9.
+pub fn revision_bump(now: SystemTime) -> i64 {
+    let elapsed = now
+        .duration_since(SystemTime::UNIX_EPOCH + BUMP_EPOCH)
+        .unwrap_or_default();
+    MIN_BUMP + BUMP_PER_SECOND * i64::from(u32::try_from(elapsed.as_secs()).unwrap_or(u32::MAX))
+}
 
 /// Options of a restore.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,11 +80,11 @@ pub fn restore(
             .map_err(|error| in_file(&error))? =>
         {
             report(Progress::Note(&format!(
-                "the snapshot holds Kubernetes objects: raising the revision by {KUBERNETES_BUMP} and marking it compacted, so \
+                "the snapshot holds Kubernetes objects: raising the revision by {MIN_BUMP} and marking it compacted, so \
                  that watchers list again. If you have restored this file before, pass a larger --bump-revision with \
                  --mark-compacted; --bump-revision=0 keeps the revisions"
             )));
-            KUBERNETES_BUMP
+            MIN_BUMP
         }
         None => 0,
     };
@@ -206,4 +221,17 @@ fn engine(dir: &RestoreDir) -> Result<Box<dyn StateEngine>, BackupError> {
     use holdfast_state::engine::rocks::{RocksEngine, RocksOptions};
     let engine = RocksEngine::open(&dir.database(), &RocksOptions::default())?;
     Ok(Box::new(engine))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_only_enlarges_the_bump() {
+        let bump = |seconds| revision_bump(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds));
+        assert_eq!(bump(0), MIN_BUMP);
+        assert_eq!(bump(BUMP_EPOCH.as_secs() + 60), MIN_BUMP + 6_000_000);
+        assert!((MIN_BUMP..1 << 50).contains(&bump(1 << 50)));
+    }
 }

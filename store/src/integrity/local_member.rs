@@ -68,6 +68,7 @@ impl LocalState {
             applied: self.applied(),
             disk_unhealthy: self.write_gate.is_disk_full(),
             feature_level: self.feature_level(),
+            unreachable_leader: 0,
         })
     }
 }
@@ -105,6 +106,8 @@ impl LocalMember for LocalState {
     }
 
     fn quarantine(&self, reason: String) {
+        let revision = self.reader.view().revision;
+        tracing::warn!(revision, "this member keeps its data up to this revision");
         self.runtime.supervisor.quarantine(reason);
     }
 

@@ -31,6 +31,8 @@ pub(super) enum Evidence {
     Silent,
     #[error("it reports that it does not lead")]
     NotLeading,
+    #[error("its disk has stalled")]
+    Stalled,
 }
 
 /// This member's own campaign, and then its leadership.
@@ -46,6 +48,8 @@ struct Claim {
     stalled: Option<(u64, Duration)>,
     /// Whether the remaining voters are too few.
     is_hopeless: bool,
+    /// Whether a quorum has acknowledged it as the leader.
+    is_established: bool,
 }
 
 /// What this member knows about its leader.
@@ -201,6 +205,7 @@ impl Detector {
             lost: BTreeSet::new(),
             stalled: None,
             is_hopeless: false,
+            is_established: false,
         });
         // The first entry of a term takes about as long as the election did.
         self.extend(
@@ -257,7 +262,7 @@ impl Detector {
     /// An append of the leader was accepted.
     pub(super) fn heard(&mut self, now: Duration) {
         self.heard_at = now;
-        if self.evidence.is_none() {
+        if matches!(self.evidence, None | Some(Evidence::Stalled)) {
             self.record_contact(now);
         }
     }
@@ -293,6 +298,10 @@ impl Detector {
                 .filter(|_| is_leading)
                 .map(|age| now.saturating_sub(age))
             {
+                // The time that was allowed for the election no longer counts.
+                if !std::mem::replace(&mut claim.is_established, true) {
+                    claim.deadline = acked_at;
+                }
                 claim.deadline = claim
                     .deadline
                     .max(acked_at + self.election_timeout + patience * 2);
@@ -314,7 +323,7 @@ impl Detector {
             } else {
                 0
             };
-            if claim.overdue_checks == 2 && !claim.is_hopeless {
+            if claim.overdue_checks == 2 && !claim.is_hopeless && !claim.is_established {
                 self.doublings = ((self.doublings.0 + 1).min(MAX_DOUBLINGS), now);
             }
         }
@@ -445,6 +454,19 @@ mod tests {
         assert_eq!(check(detector, 3_000, Some(0)), Role::Leader);
         detector.replication_failed(3);
         assert_eq!(check(detector, 3_000, Some(0)), Role::None);
+    }
+
+    #[test]
+    fn a_leader_that_keeps_losing_its_quorum_gains_no_time() {
+        let detector = &mut follower();
+        campaign(detector, 2, [0, 0]);
+        detector.voting(vote(2, 1, true), ms(0));
+        for now in (0..8).map(|round| round * 3_000) {
+            assert_eq!(check(detector, now, Some(0)), Role::Leader);
+            assert_eq!(check(detector, now + 1_500, Some(1_500)), Role::None);
+        }
+        campaign(detector, 3, [30_000, 30_000]);
+        assert_eq!(check(detector, 30_201, None), Role::None);
     }
 
     #[test]

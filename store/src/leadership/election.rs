@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use holdfast_proto::peer::term_response::Role;
 use holdfast_proto::peer::{LogId, TermRequest, TermResponse, Vote, VoteRequest, VoteResponse};
@@ -96,8 +97,16 @@ impl Election {
             let began = runtime.now();
             match runtime.timeout(step, response.as_mut()).await {
                 Some(Ok(response)) => {
+                    let wait = Duration::from_millis(response.unsynced_ms);
+                    let is_stalled = leadership.disk_lag.lock().is_faster_than(
+                        wait,
+                        leadership.election_timeout,
+                        runtime.now(),
+                    );
                     return match response.role() {
                         Role::Unspecified => by_heartbeats(),
+                        // It would have transferred its leadership, if it could reach enough members to commit.
+                        Role::Leader if is_stalled => Err(Evidence::Stalled),
                         role if role != Role::None && response.term >= term => Ok(role),
                         _ => Err(Evidence::NotLeading),
                     };
@@ -121,9 +130,19 @@ impl Election {
 
     /// Responds to a probe, or to a leader that confirms a read.
     pub(crate) fn term(&self) -> TermResponse {
+        let wait = self.leadership.disk_lag.lock().wait(self.runtime.now());
+        let state = self.leadership.state.lock();
+        // The peer port stays open while a stopping member flushes its state.
+        let role = if state.is_closed {
+            Role::None
+        } else {
+            state.detector.role()
+        };
+        drop(state);
         TermResponse {
             term: self.wal.term(),
-            role: self.leadership.with(|detector, _| detector.role()).into(),
+            unsynced_ms: wait.as_millis().try_into().unwrap_or(u64::MAX),
+            role: role.into(),
         }
     }
 
@@ -134,6 +153,17 @@ impl Election {
 
     /// Campaigns whenever this member supports nobody, until the node stops.
     pub(crate) async fn run_campaigns(self: Arc<Self>) {
+        // A peer may know that this member must not take part: it has lost data, or its cluster was superseded.
+        let others = self
+            .raft
+            .config()
+            .members
+            .into_iter()
+            .filter(|id| *id != self.leadership.member_id);
+        let contacts = join_all(others.map(|id| self.transport.control(id).term(TermRequest {})));
+        self.runtime
+            .timeout(self.leadership.election_timeout / 2, contacts)
+            .await;
         let is_wanted = || !self.is_supporting() && !self.leadership.is_elected();
         while !self.runtime.has_stopped() {
             let changed = self.leadership.changed.notified();

@@ -339,7 +339,7 @@ impl LogObserver for Leadership {
     }
 
     fn synced(&self) {
-        self.disk_lag.lock().synced();
+        self.disk_lag.lock().synced(self.runtime.now());
     }
 }
 

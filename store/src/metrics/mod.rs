@@ -54,6 +54,8 @@ metrics! {
         "The latency distributions of commit called by backend.");
 
     has_leader: IntGauge = gauge("etcd_server_has_leader", "Whether a leader exists. 1 is existence.");
+    superseded: IntGauge = gauge("holdfast_cluster_superseded",
+        "Whether an unauthenticated peer has reported that a recovery or a restore superseded this cluster. 1 if so.");
     is_leader: IntGauge = gauge("etcd_server_is_leader", "Whether this member is the leader. 1 if it is.");
     is_learner: IntGauge = gauge("etcd_server_is_learner", "Whether this member is a learner. 1 if it is.");
     leader_changes: IntCounter = counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.");

@@ -16,6 +16,7 @@ use holdfast_state::backup::export::{ExportError, ExportStats};
 use super::embedded::{defragment_error, read_error, run_blocking, write_error};
 use super::{RequestContext, Store};
 use crate::backup::save;
+use crate::storage::data_dir::superseded_message;
 use crate::storage::defragment::{self, DefragmentError};
 use crate::types::NodeError;
 use crate::version::ETCD_VERSION;
@@ -175,6 +176,12 @@ impl Store {
     pub fn status_message(&self) -> StatusResponse {
         let status = self.status();
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
+        let superseded = (self.inner.metrics.superseded.get() == 1).then(|| {
+            format!(
+                "a peer reports that {}",
+                superseded_message(self.inner.cluster_id)
+            )
+        });
         StatusResponse {
             header: Some(self.header(self.reader().view().revision)),
             version: ETCD_VERSION.to_owned(),
@@ -186,7 +193,14 @@ impl Store {
             raft_term: status.term,
             raft_applied_index: status.applied_index,
             is_learner: status.is_learner,
-            errors: self.inner.write_gate.space.warning().into_iter().collect(),
+            errors: self
+                .inner
+                .write_gate
+                .space
+                .warning()
+                .into_iter()
+                .chain(superseded)
+                .collect(),
             storage_version: String::new(),
             downgrade_info: Some(DowngradeInfo::default()),
         }

@@ -44,6 +44,6 @@ pub(super) async fn run(
         if let Some(error) = queues.wal.failure() {
             return runtime.supervisor.log_failed(&error);
         }
-        retention.check().await;
+        retention.check(node.leadership.leader(), now).await;
     }
 }

@@ -49,10 +49,6 @@ impl Store {
             return Err(MembershipError::NoPeerPort);
         }
         peer_urls.sort_unstable();
-        if self.inner.config.is_reconfig_strict {
-            self.check_change(|state| checks::check_add(state, is_learner))
-                .await?;
-        }
         let seconds = i64::try_from(self.wall_ms() / 1000).unwrap_or(i64::MAX);
         let member = Member {
             // As in etcd, the cluster token is not part of this ID.
@@ -74,11 +70,6 @@ impl Store {
         ctx: &RequestContext,
         id: u64,
     ) -> Result<Vec<Member>, MembershipError> {
-        if self.inner.config.is_reconfig_strict {
-            self.check_change(|state| checks::check_remove(state, id))
-                .await?;
-            self.check_remaining_voters(ctx, id).await?;
-        }
         self.propose_change(ctx, Change::Remove(Remove { id }))
             .await
     }
@@ -101,20 +92,45 @@ impl Store {
         ctx: &RequestContext,
         id: u64,
     ) -> Result<Vec<Member>, MembershipError> {
-        self.check_change(|state| {
-            checks::check_learner_ready(state, id)?;
-            if self.inner.config.is_reconfig_strict {
-                checks::check_promote(state)?;
-            }
-            Ok(())
-        })
-        .await?;
         self.propose_change(ctx, Change::Promote(Promote { id }))
             .await
     }
 
-    /// Checks a change against the leader's view of the cluster, because this member may have lost its own connections.
+    /// Makes the checks that depend on connectivity.
     async fn check_change(
+        &self,
+        ctx: &RequestContext,
+        change: &Change,
+    ) -> Result<(), MembershipError> {
+        let is_strict = self.inner.config.is_reconfig_strict;
+        match change {
+            Change::Add(add) if is_strict => {
+                let is_learner = add.member.as_ref().is_some_and(|member| member.is_learner);
+                self.check_rule(|state| checks::check_add(state, is_learner))
+                    .await
+            }
+            &Change::Remove(Remove { id }) if is_strict => {
+                self.check_rule(|state| checks::check_remove(state, id))
+                    .await?;
+                self.check_remaining_voters(ctx, id).await
+            }
+            &Change::Promote(Promote { id }) => {
+                self.check_rule(|state| {
+                    checks::check_learner_ready(state, id)?;
+                    if is_strict {
+                        checks::check_promote(state)
+                    } else {
+                        Ok(())
+                    }
+                })
+                .await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks a rule against the leader's view of the cluster, because this member may have lost its own connections.
+    async fn check_rule(
         &self,
         rule: impl FnOnce(&ClusterState<'_>) -> Result<(), MembershipError>,
     ) -> Result<(), MembershipError> {
@@ -180,13 +196,22 @@ impl Store {
         }
     }
 
+    /// Checks and proposes a change. If the leader changes before it is committed, the checks are made again.
     async fn propose_change(
         &self,
         ctx: &RequestContext,
         change: Change,
     ) -> Result<Vec<Member>, MembershipError> {
         let description = format!("{change:?}");
-        match self.change_members(ctx, change).await? {
+        let deadline = self.now() + ctx.timeout;
+        let response = loop {
+            self.check_change(ctx, &change).await?;
+            match self.change_members(ctx, change.clone()).await {
+                Err(NodeError::NoLeader) if !self.is_isolated() && self.now() < deadline => {}
+                response => break response?,
+            }
+        };
+        match response {
             CommandResponse::Members(members) => {
                 tracing::info!(change = description, "changed the membership");
                 Ok(members)

@@ -3,7 +3,7 @@
 //! - `start`: creates and connects the parts. `maintenance`: their periodic work. `shutdown`: stops them.
 //! - `requests`: validates and authorizes reads and writes. `members`, `admin`: the operator's requests.
 //! - `embedded`: the backend of a client in this process. `peer_service`: the requests of other members.
-//! - `compaction`: automatic compaction.
+//! - `compaction`: automatic compaction. `readiness`: whether the member should receive traffic.
 
 mod admin;
 mod compaction;
@@ -11,12 +11,14 @@ mod embedded;
 mod maintenance;
 mod members;
 mod peer_service;
+mod readiness;
 mod requests;
 mod shutdown;
 pub(crate) mod start;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use holdfast_proto::etcd::etcdserverpb::{Member, RangeRequest, ResponseHeader};
@@ -24,6 +26,7 @@ use holdfast_state::{Reader, StateEngine, View};
 use tokio::sync::watch;
 
 use self::embedded::Slots;
+pub use self::readiness::Readiness;
 pub use self::requests::{Read, RequestContext, Timings};
 use self::shutdown::Queues;
 use self::start::{Builder, Owner};
@@ -79,6 +82,8 @@ struct Inner {
     transfer: Transfer,
     corruption_checker: Arc<CorruptionChecker>,
     is_cut_off: watch::Sender<bool>,
+    readiness: watch::Sender<Readiness>,
+    has_caught_up: AtomicBool,
     /// The requests and watchers of embedded clients.
     slots: Slots,
     runtime: Runtime,
@@ -194,6 +199,12 @@ impl Store {
     /// Returns whether this member has been unable to follow the cluster for longer than an election takes.
     pub fn is_cut_off(&self) -> bool {
         *self.inner.is_cut_off.borrow()
+    }
+
+    /// Returns whether this member expects no leader soon, so that requests fail instead of waiting for one. An ordinary
+    /// election does not count.
+    pub fn is_isolated(&self) -> bool {
+        self.inner.leadership.route().is_isolated
     }
 
     /// Returns a channel with the value of [`Self::is_cut_off`].

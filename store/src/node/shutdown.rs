@@ -122,6 +122,7 @@ impl Store {
         queues.space.stop();
         node.transfer.before_stop().await;
         queues.proposals.drain();
+        queues.leadership.close();
         if wal.is_waiting_for_space() {
             // Raft may be waiting for the WAL, and the WAL for space that is never freed. Abort that wait first.
             wal.close();

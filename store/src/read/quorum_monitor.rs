@@ -31,7 +31,7 @@ pub(crate) struct QuorumMonitor {
 impl QuorumMonitor {
     /// Probes until the node stops.
     pub(crate) async fn run(self, election_timeout: Duration, request_timeout: Duration) {
-        let mut failing_since = self.is_cut_off.borrow().then_some(Duration::ZERO);
+        let mut failing_since = None;
         loop {
             self.runtime
                 .sleep(election_timeout / if failing_since.is_some() { 50 } else { 1 })

@@ -35,6 +35,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The timeout for a response. Installing a large snapshot is slow.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// How long the log stays pinned after the installation. The member's acknowledgements retain it from then on.
+const PIN_GRACE_PERIOD: Duration = Duration::from_secs(5);
+
 /// Sends snapshots.
 pub(crate) struct Sender {
     pub(crate) transport: Arc<dyn Transport>,
@@ -96,7 +99,8 @@ impl Sender {
                         bytes,
                         "the member has installed the snapshot"
                     );
-                    drop(snapshot);
+                    let grace_period = self.runtime.sleep(PIN_GRACE_PERIOD);
+                    self.runtime.spawn(grace_period.map(|()| drop(snapshot)));
                     return Ok(Some(installed));
                 }
                 Err(error @ PeerError::Rejected(_)) => return Err(error),
@@ -138,7 +142,7 @@ impl Sender {
                 let sending = Box::pin(self.send_chunks(sender, checkpoint.clone(), resume));
                 let installation = Box::pin(installed(&mut responses));
                 match future::select(sending, installation).await {
-                    Either::Left((Ok(()), installation)) => installation.await,
+                    Either::Left((Ok(()), installation)) => self.with_timeout(installation).await?,
                     // A receiver that closed the stream may have sent the reason.
                     Either::Left((Err(error), installation)) => {
                         installation.now_or_never().unwrap_or(Err(error))
@@ -156,7 +160,8 @@ impl Sender {
 
     async fn with_timeout<F: Future>(&self, operation: F) -> Result<F::Output, PeerError> {
         let output = self.runtime.timeout(RESPONSE_TIMEOUT, operation).await;
-        output.ok_or_else(|| PeerError::interrupted("the snapshot transfer timed out"))
+        // Not another attempt, because the log would stay pinned for a member whose disk hangs.
+        output.ok_or_else(|| PeerError::rejected("the member made no progress with the snapshot"))
     }
 
     /// Sends all files, starting at the receiver's resume position.
@@ -218,8 +223,7 @@ impl Sender {
             offset = 0;
         }
         // Everything is sent. Keep the request stream open until the receiver has confirmed that.
-        sender.closed().await;
-        Ok(())
+        self.with_timeout(sender.closed()).await
     }
 }
 

@@ -226,6 +226,14 @@ impl PeerProgressStore {
             .map_or(0, |progress| progress.level.1)
     }
 
+    /// Returns the index of the latest entry that a peer has acknowledged, or 0.
+    pub(crate) fn acknowledged(&self, member: u64) -> u64 {
+        self.peers
+            .lock()
+            .get(&member)
+            .map_or(0, |progress| progress.acknowledged.2)
+    }
+
     /// Returns whether a peer has acknowledged `index` or a later entry to the leader of `leader_term`.
     pub fn has_acknowledged(&self, member: u64, leader_term: u64, index: u64) -> bool {
         let peers = self.peers.lock();

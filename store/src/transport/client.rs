@@ -21,7 +21,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status};
 
 use super::addresses::PeerAddresses;
-use super::handshake::Handshaker;
+use super::handshake::{Handshaker, PendingHandshake};
 use super::rpc::{self, with_rpcs};
 use super::server::{
     CLUSTER_HEADER, FROM_HEADER, MAX_MESSAGE_BYTES, MEMBER_REMOVED_CODE, TO_HEADER,
@@ -29,6 +29,7 @@ use super::server::{
 use super::{Peer, PeerError, RequestStream, Transport};
 use crate::metrics::Metrics;
 use crate::runtime::supervised;
+use crate::storage::data_dir::superseded_message;
 
 /// The initial and maximum backoff between connection attempts.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
@@ -50,6 +51,8 @@ const MIN_CONNECT_WAIT: Duration = Duration::from_millis(500);
 /// The identity and timeout with which this member calls its peers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PeerClientConfig {
+    /// Whether TLS authenticates the peers that have a secure URL.
+    pub(crate) verifies_peers: bool,
     /// The cluster ID.
     pub cluster_id: u64,
     /// The local member ID.
@@ -101,6 +104,24 @@ impl Shared {
         since
     }
 
+    /// Handles a peer's report that this cluster was superseded. Without TLS, anybody could have sent it.
+    fn superseded(&self, handshake: PendingHandshake, to: u64, url: &str) {
+        let message = format!(
+            "{} (reported by member {to:x} at {url})",
+            superseded_message(self.config.cluster_id)
+        );
+        let is_secure = url.starts_with("https://") || url.starts_with("unixs://");
+        if is_secure && self.config.verifies_peers {
+            handshake.quarantine(message);
+        } else if self.metrics.superseded.get() == 0 {
+            self.metrics.superseded.set(1);
+            tracing::error!(
+                "{message}. This member keeps serving, because TLS has not authenticated that peer. If the report is true, \
+                 stop it now: the new cluster will never see its writes"
+            );
+        }
+    }
+
     /// Connects to a member, and performs the handshake.
     async fn connect(
         &self,
@@ -132,6 +153,11 @@ impl Shared {
             Err(status) => {
                 if status.code() == MEMBER_REMOVED_CODE {
                     handshake.rejected_as_removed();
+                } else if status
+                    .message()
+                    .contains(&superseded_message(self.config.cluster_id))
+                {
+                    self.superseded(handshake, to, url);
                 }
                 return Err(io::Error::other(status.message().to_owned()));
             }

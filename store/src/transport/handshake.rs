@@ -85,6 +85,11 @@ impl PendingHandshake {
     pub fn rejected_as_removed(self) {
         self.local_member.on_removed(self.to);
     }
+
+    /// Completes a handshake whose rejection proves that this member must no longer serve.
+    pub(crate) fn quarantine(self, reason: String) {
+        self.local_member.quarantine(reason);
+    }
 }
 
 impl Handshaker {

@@ -26,6 +26,7 @@ use super::identity::IdentityVerifier;
 use super::rpc::with_rpcs;
 use super::{Inbound, Peer, PeerError, RequestStream, ResponseStream};
 use crate::metrics::Metrics;
+use crate::storage::data_dir::superseded_message;
 
 /// The header with the cluster ID. Every RPC except `Members` carries all three ID headers, in hexadecimal.
 pub(crate) const CLUSTER_HEADER: &str = "holdfast-cluster";
@@ -68,6 +69,8 @@ pub(crate) struct PeerService {
 
 struct Handler {
     cluster_id: u64,
+    /// The clusters that this one has superseded.
+    superseded: Vec<u64>,
     member_id: u64,
     inbound: Arc<Inbound>,
     addresses: Arc<PeerAddresses>,
@@ -86,6 +89,7 @@ impl PeerService {
     /// claim any member ID.
     pub(crate) fn new(
         (cluster_id, member_id): (u64, u64),
+        superseded: Vec<u64>,
         inbound: Arc<Inbound>,
         addresses: Arc<PeerAddresses>,
         verifier: Option<IdentityVerifier>,
@@ -93,6 +97,7 @@ impl PeerService {
     ) -> Self {
         let handler = Arc::new(Handler {
             cluster_id,
+            superseded,
             member_id,
             inbound,
             addresses: addresses.clone(),
@@ -162,7 +167,14 @@ impl Handler {
                 "this is the peer port of a Holdfast member; clients use its client port",
             ));
         };
-        let reason = if cluster != self.cluster_id {
+        let reason = if cluster != self.cluster_id && self.superseded.contains(&cluster) {
+            Some(format!(
+                "{}: its member {from:x} must stay off. Member {:x} now belongs to cluster {:x}",
+                superseded_message(cluster),
+                self.member_id,
+                self.cluster_id
+            ))
+        } else if cluster != self.cluster_id {
             // Both sides log this message, so it names both.
             Some(format!(
                 "member {from:x} belongs to cluster {cluster:x}, but member {:x} belongs to cluster {:x}. If one of \
@@ -187,15 +199,15 @@ impl Handler {
         }
         // The handler rejects a removed member, with the dedicated status code.
         let is_unknown = !self.addresses.is_removed(from) && !self.addresses.contains(from);
-        if is_unknown && !RAFT_RPCS.contains(&rpc) {
-            return Err(self.reject(from, format!("member {from:x} is unknown")));
-        }
         if is_unknown && self.is_first_warning(from, "unknown") {
             tracing::warn!(
                 peer = format!("{from:x}"),
                 "a peer is not in the member table: it was added while this member was offline, or does not belong to \
                  this cluster (logged only once)"
             );
+        }
+        if is_unknown && !RAFT_RPCS.contains(&rpc) {
+            return Err(self.reject(from, format!("member {from:x} is unknown")));
         }
         self.inbound
             .local(from)

@@ -18,6 +18,7 @@ use crate::storage::{Txn, codec};
 
 const LEASE_TTL_SECONDS: i64 = 15;
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Keeps advertising the address of this member, if it has one.
 pub(super) async fn advertise(registry: &Registry) {
@@ -37,13 +38,38 @@ pub(super) async fn advertise(registry: &Registry) {
         registry.storage.commit(txn, "").await
     };
     loop {
-        if let Err(error) = renew().await {
+        let guard = registry.shutdown.advertisement.lock().await;
+        if !registry.shutdown.is_announced()
+            && let Err(error) = renew().await
+        {
             tracing::debug!(
                 error = error.message,
                 "cannot advertise the address of this member; will retry"
             );
         }
+        drop(guard);
         tokio::time::sleep(RENEW_INTERVAL).await;
+    }
+}
+
+/// Withdraws the address of this member. If that fails, its lease expires.
+pub(crate) async fn withdraw(registry: &Registry) {
+    let Some(address) = registry.options.advertise_address else {
+        return;
+    };
+    let delete = async {
+        let _guard = registry.shutdown.advertisement.lock().await;
+        let mut txn = Txn::default();
+        txn.delete(&format!("{ENDPOINT_LEASE_PREFIX}{address}"));
+        registry.storage.commit(txn, "").await
+    };
+    if !matches!(
+        tokio::time::timeout(WITHDRAW_TIMEOUT, delete).await,
+        Ok(Ok(_))
+    ) {
+        tracing::info!(
+            "cannot withdraw this member from the Service default/kubernetes; its lease will expire"
+        );
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream;
+use futures_util::future::Either;
+use futures_util::{StreamExt as _, stream};
 use holdfast_machinery::aggregation;
 use holdfast_machinery::auth::MASTERS_GROUP;
 use holdfast_machinery::meta::status::{Reason, Status};
@@ -405,7 +406,7 @@ impl Handler {
         })
     }
 
-    /// Ends a long-running response when its user loses the permission. The audit context lives as long as the body.
+    /// Ends a long-running response when its user loses the permission, and a watch at shutdown. The audit context lives as long as the body.
     pub(crate) fn stream_while_authorized(
         self: &Arc<Self>,
         response: Response<Body>,
@@ -419,6 +420,10 @@ impl Handler {
             context.info.clone(),
             std::mem::take(&mut context.audit_context),
         );
+        let end = match self.is_watch(&context.info) {
+            true => Either::Left(self.registry.shutdown.watch_end()),
+            false => Either::Right(std::future::pending()),
+        };
         response.map(|body| {
             let frames = stream::unfold((body, state), |(mut body, mut state)| async move {
                 let frame = body.frame().await?;
@@ -428,7 +433,7 @@ impl Handler {
                     .await
                     .then_some((frame, (body, state)))
             });
-            Body::Abortable(Box::pin(StreamBody::new(frames)))
+            Body::Abortable(Box::pin(StreamBody::new(frames.take_until(end))))
         })
     }
 }

@@ -8,18 +8,19 @@ use super::Handler;
 use crate::request::path::Query;
 use crate::{meta, response};
 
-/// All checks. `livez` omits the last ones, because a restart would not fix their failures.
-const CHECKS: [&str; 4] = ["ping", "log", "etcd", "poststarthook/bootstrap"];
+/// All checks. `livez` omits the last ones, because a restart would not fix their failures. Only `readyz` has
+/// the last one.
+const CHECKS: [&str; 5] = ["ping", "log", "etcd", "poststarthook/bootstrap", "shutdown"];
 const LIVENESS_CHECKS: usize = 2;
 
 impl Handler {
     /// Serves a health endpoint, or one of its checks. Returns `None` if there is no such check.
     pub(crate) fn health(&self, path: &str, query: &Query) -> Option<Response<Body>> {
         let (endpoint, name) = path.split_once('/').unwrap_or((path, ""));
-        let count = if endpoint == "livez" {
-            LIVENESS_CHECKS
-        } else {
-            CHECKS.len()
+        let count = match endpoint {
+            "livez" => LIVENESS_CHECKS,
+            "readyz" => CHECKS.len(),
+            _ => CHECKS.len() - 1,
         };
         let excluded: Vec<&str> = query.get_all("exclude").collect();
         let checks: Vec<&str> = match name {
@@ -58,6 +59,7 @@ impl Handler {
         match check {
             "etcd" => self.storage.has_leader(),
             "poststarthook/bootstrap" => self.is_bootstrapped(),
+            "shutdown" => !self.registry.shutdown.is_announced(),
             // The server responds, so it is alive.
             _ => true,
         }
@@ -86,6 +88,7 @@ fn format_report(endpoint: &str, results: &[(&str, bool)]) -> String {
             (false, "etcd") => {
                 "[-]etcd failed: this member has no leader, or cannot follow it\n".to_owned()
             }
+            (false, "shutdown") => "[-]shutdown failed: this member is shutting down\n".to_owned(),
             (false, check) => {
                 format!("[-]{check} failed: the bootstrap objects do not exist yet\n")
             }

@@ -57,6 +57,7 @@ use crate::request::negotiation::MediaTypeOptions;
 use crate::request::path::{Query, Target};
 use crate::request::recorder::Recorder;
 use crate::response::RestResponse;
+use crate::shutdown::Shutdown;
 use crate::storage::client::StorageClient;
 
 /// The REST storage of all resources.
@@ -71,6 +72,7 @@ pub(crate) struct Registry {
     pub(crate) auth_options: Arc<AuthOptions>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) decode_budget: DecodeBudget,
+    pub(crate) shutdown: Shutdown,
 }
 
 /// Returns the strategy of a resource.

@@ -65,7 +65,7 @@ impl StorageClient {
         self.backend.is_leader()
     }
 
-    /// Returns whether this member knows of a leader, and is not cut off.
+    /// Returns whether there is a leader or one is being elected, and this member is not cut off.
     pub(crate) fn has_leader(&self) -> bool {
         self.backend.has_leader() && !self.is_cut_off()
     }

@@ -83,7 +83,7 @@ pub trait Storage: Send + Sync {
     /// Returns whether this member is the leader.
     fn is_leader(&self) -> bool;
 
-    /// Returns whether this member knows of a leader.
+    /// Returns whether there is a leader, or one is being elected.
     fn has_leader(&self) -> bool;
 
     /// Returns a channel that is true while this member is cut off: it has been unable to follow the cluster for longer

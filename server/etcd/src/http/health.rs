@@ -7,7 +7,7 @@ use holdfast_proto::etcd::etcdserverpb::AlarmType;
 pub(super) struct HealthState {
     /// The names of the active alarms.
     pub(super) alarms: Vec<&'static str>,
-    /// Whether a leader is known.
+    /// Whether there is a leader, or one is being elected.
     pub(super) has_leader: bool,
     /// Whether this member is a learner.
     pub(super) is_learner: bool,

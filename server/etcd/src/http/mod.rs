@@ -274,12 +274,14 @@ impl Endpoints {
                 .iter()
                 .map(|active| health::alarm_name(active.alarm))
                 .collect(),
-            has_leader: status.has_leader,
+            has_leader: !self.store.is_isolated(),
             is_learner: status.is_learner,
             linearizable_read: Ok(()),
             serializable_read: Ok(()),
         };
-        if linearizable {
+        if let Some(reason) = self.store.unready_reason().filter(|_| linearizable) {
+            state.linearizable_read = Err(reason);
+        } else if linearizable {
             let confirmed = self
                 .store
                 .read_barrier(&RequestContext::new(self.request_timeout))

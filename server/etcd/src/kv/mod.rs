@@ -388,7 +388,11 @@ async fn read_view(
     if !read.is_serializable() && service.store.is_learner() {
         return Err(status::NOT_SUPPORTED_FOR_LEARNER);
     }
-    let view = service.store.read_keys(&context.ctx, read).await?;
+    let view = service.store.read_keys(&context.ctx, read).await;
+    if matches!(view, Err(NodeError::NoLeader)) {
+        Box::pin(service.delay_retry()).await;
+    }
+    let view = view?;
     match read {
         Read::Range(range) | Read::RangeStream(range) => {
             context.guard.check_read(&range.key, &range.range_end)?

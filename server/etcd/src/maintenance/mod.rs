@@ -31,6 +31,7 @@ pub(crate) async fn status(
     let alarms = view.alarms.list(AlarmType::None as i32);
     let errors = no_leader
         .into_iter()
+        .chain(store.unready_reason())
         .chain(alarms.iter().map(format_alarm))
         .chain(local.errors)
         .chain(service.options.warning.borrow().map(str::to_owned));

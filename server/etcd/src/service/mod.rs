@@ -70,8 +70,8 @@ pub(crate) struct Service {
     /// The metrics of each method, indexed by [`Rpc`].
     methods: Vec<MethodMetrics>,
     pub(crate) options: Options,
-    /// Becomes true when shutdown begins.
-    pub(crate) stopping: Receiver<bool>,
+    /// Becomes true once the clients have been told to reconnect elsewhere.
+    pub(crate) draining: Receiver<bool>,
     /// Computes hashes, each of which reads the whole store.
     pub(crate) hashes: Offload,
     /// Runs reads that are too large for a shard.
@@ -266,12 +266,12 @@ impl Service {
         }
     }
 
-    /// Creates the service state of a node. `stopping` becomes true when shutdown begins.
+    /// Creates the service state of a node. `draining` becomes true when shutdown begins.
     pub(crate) fn new(
         store: Store,
         authenticator: Authenticator,
         options: Options,
-        stopping: Receiver<bool>,
+        draining: Receiver<bool>,
     ) -> Self {
         let methods = metrics::methods(&store.metrics().registrar(), options.has_extensive_metrics);
         metrics::export_range_total(&store, &methods);
@@ -279,7 +279,7 @@ impl Service {
             store,
             methods,
             options,
-            stopping,
+            draining,
             hashes: Offload::new(MAX_CONCURRENT_HASHES),
             large_reads: Arc::new(Offload::new(MAX_CONCURRENT_LARGE_READS)),
             queue_scans: Arc::new(Offload::new(1)),
@@ -404,6 +404,13 @@ impl Service {
         })
     }
 
+    /// Delays the rejection of a read without a leader. Clients repeat it at once, up to 100 times, and log each attempt.
+    pub(crate) async fn delay_retry(&self) {
+        if self.store.is_isolated() {
+            tokio::time::sleep(self.store.config().election_timeout).await;
+        }
+    }
+
     /// Validates the request metadata. Returns the client's timeout and token, if present.
     fn metadata<'a>(
         &self,
@@ -414,8 +421,7 @@ impl Service {
             match name.as_str() {
                 "grpc-timeout" => timeout = value.to_str().ok().and_then(parse_timeout),
                 HAS_LEADER
-                    if value == "true"
-                        && (!self.store.status().has_leader || self.store.is_cut_off()) =>
+                    if value == "true" && (self.store.is_isolated() || self.store.is_cut_off()) =>
                 {
                     return Err(status::NO_LEADER);
                 }

@@ -4,28 +4,33 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, IsTerminal as _, Read as _};
 use std::iter;
 use std::path::{self, Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use age::secrecy::SecretString;
+use holdfast_net::dialer::Dialer;
+use holdfast_net::tls::Tls;
 use holdfast_store::backup::restore;
 use holdfast_store::backup::restore::Options;
+use holdfast_store::data_dir;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::init::{create, first_member_settings};
 use super::setup::{MemberArgs, Settings};
-use super::{LocalMember, Result, admin, note, print};
+use super::{LocalMember, Result, admin, block_on, note, print};
 use crate::cli::format::format_bytes;
 use crate::cli::snapshot::{self, restore::BumpArgs};
 use crate::managed::files;
 use crate::managed::protocol::Request;
 use crate::managed::state::ClusterState;
+use crate::probe::{Endpoint, is_listening};
 
 /// scrypt then needs 256 MiB. By default, age would adapt this to the speed of the machine.
 const WORK_FACTOR: u8 = 18;
 const MAX_WORK_FACTOR: u8 = 22;
 const MIN_PASSPHRASE_LENGTH: usize = 8;
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 const MANIFEST: &str = "cluster.json";
 const SNAPSHOT: &str = "snapshot.db";
@@ -37,6 +42,12 @@ struct Manifest {
     serves_kubernetes: bool,
     encryption_config: Option<String>,
     settings: Settings,
+    /// The IDs of the cluster, and of those that it has superseded.
+    #[serde(default)]
+    cluster_ids: Vec<u64>,
+    /// A peer URL of each voter.
+    #[serde(default)]
+    peer_urls: Vec<String>,
 }
 
 /// Save the data, the CAs and the keys of a cluster in one encrypted file
@@ -56,7 +67,10 @@ pub(crate) struct BackupArgs {
 /// Create a cluster from a backup, and print the command that joins it
 ///
 /// Run it on one machine, at any address, and join the others. The CAs are kept, so existing
-/// credentials stay valid. Stop all members of the old cluster first.
+/// credentials stay valid. The revision is raised and marked compacted, so that clients list again.
+///
+/// Fence the old cluster first: wipe its members or keep them off, and remove them from DNS and the
+/// load balancer. Two old members that reach each other still accept writes.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(crate) struct RestoreArgs {
@@ -68,6 +82,9 @@ pub(crate) struct RestoreArgs {
     member: MemberArgs,
     #[command(flatten)]
     bump: BumpArgs,
+    /// Restore even though a majority of the old members is running. They are then left alone
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -149,6 +166,18 @@ pub(super) fn backup(args: &BackupArgs) -> Result {
             "Warning: this member cannot reach a quorum, so the backup may lack the latest writes.",
         );
     }
+    let members = block_on(async {
+        let mut endpoint = Endpoint::new(
+            endpoint,
+            &Dialer::new(Some(Tls::open(tls)?)),
+            MEMBER_LIST_TIMEOUT,
+        );
+        Ok(endpoint
+            .members()
+            .await
+            .map_err(|error| format!("cannot list the members: {error}"))?)
+    })?;
+    let voters = members.into_iter().filter(|member| !member.is_learner);
     // The keys are read after the snapshot, so that they are not older.
     let manifest = serde_json::to_vec(&Manifest {
         state: files::load(&layout)?,
@@ -158,6 +187,10 @@ pub(super) fn backup(args: &BackupArgs) -> Result {
             .as_ref()
             .map(fs::read_to_string)
             .transpose()?,
+        cluster_ids: data_dir::lineage(&layout.data_dir)?,
+        peer_urls: voters
+            .filter_map(|member| member.peer_urls.into_iter().next())
+            .collect(),
         settings: config.cluster_settings.iter().cloned().collect(),
     })?;
 
@@ -201,6 +234,9 @@ pub(super) fn restore(args: &RestoreArgs) -> Result {
     let decrypted = decryptor
         .decrypt(iter::once(&identity as _))
         .map_err(|_| "the passphrase is wrong, or the backup is damaged")?;
+    note(
+        "Members of the old cluster must stay off: two of them that reach each other still accept writes.",
+    );
     note("Decrypting the backup.");
     member.begin()?;
     let staging = TempDir::with_prefix_in("restoring-", &member.layout.data_dir)?;
@@ -221,15 +257,39 @@ pub(super) fn restore(args: &RestoreArgs) -> Result {
     let mut manifest = { extract }()
         .map_err(|error| format!("cannot extract the backup, which may be damaged: {error}"))?;
 
+    // Its members would stop if this one told them that they are superseded.
+    let running: Vec<_> = manifest
+        .peer_urls
+        .iter()
+        .map(String::as_str)
+        .filter(|url| is_listening(url))
+        .collect();
+    if running.len() > manifest.peer_urls.len() / 2 {
+        if !args.force {
+            return Err(format!(
+                "the cluster of this backup seems to be running, at {}. To add this machine to it, use `holdfast join`. \
+                 To replace it, stop its members first. To create a separate copy, pass --force",
+                running.join(" and ")
+            )
+            .into());
+        }
+        manifest.cluster_ids.clear();
+    }
+
     let settings = first_member_settings(&member, manifest.settings, manifest.serves_kubernetes);
     let options = Options {
         skips_hash_check: false,
-        bump_revision: args.bump.bump_revision,
+        bump_revision: Some(
+            args.bump
+                .bump_revision
+                .unwrap_or_else(|| restore::revision_bump(SystemTime::now())),
+        ),
     };
     // The store restores only into an empty directory.
     let mut store = member.config(&settings)?.store;
     store.data_dir = staging.path().join("data");
     restore::restore(&snapshot_path, &store, options, &mut snapshot::reporter())?;
+    data_dir::supersede(&store.data_dir, &manifest.cluster_ids)?;
     fs::rename(
         store.data_dir.join("member"),
         member.layout.data_dir.join("member"),

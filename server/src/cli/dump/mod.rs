@@ -27,6 +27,7 @@ use prost::Message as _;
 use serde_json::{Value, json};
 
 use self::state::StateArgs;
+use crate::config::layout::Layout;
 use crate::config::optional_path;
 
 /// Print the WAL or the database of a stopped node
@@ -56,9 +57,9 @@ enum DumpCommand {
 
 #[derive(Debug, clap::Args)]
 struct LogArgs {
-    /// The data directory of a stopped node
-    #[arg(long, default_value = "default.etcd")]
-    data_dir: PathBuf,
+    /// The data directory of a stopped node [default: that of this machine's member, or default.etcd]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
     /// The WAL directory, if it is not inside the data directory
     #[arg(long)]
     wal_dir: Option<String>,
@@ -80,16 +81,17 @@ pub(super) fn run(args: &DumpArgs) -> ExitCode {
 
 /// Prints the WAL to standard output. Fails if it is unreadable or corrupt.
 fn dump_log(args: &LogArgs) -> ExitCode {
+    let dir = Layout::find(args.data_dir.as_deref()).data_dir;
     let report = |text: &str| drop(writeln!(io::stderr(), "holdfast dump: {text}"));
     let wal_dir = args.wal_dir.as_deref().and_then(optional_path);
-    let wal = match data_dir::existing_wal(&args.data_dir, wal_dir.as_deref()) {
+    let wal = match data_dir::existing_wal(&dir, wal_dir.as_deref()) {
         Ok(wal) => wal,
         Err(error) => {
             report(&error.to_string());
             return ExitCode::FAILURE;
         }
     };
-    if let Some(holder) = data_dir::lock_holder(&args.data_dir) {
+    if let Some(holder) = data_dir::lock_holder(&dir) {
         report(&format!(
             "{holder} is using this data directory: its latest writes may appear torn"
         ));
@@ -283,6 +285,7 @@ fn command(command: &Command) -> Value {
         Some(Op::Compact(request)) => {
             line["compact"] = json!({ "revision": request.revision, "physical": request.physical });
         }
+        Some(Op::BumpRevision(by)) => line["bump_revision"] = json!(by),
         Some(Op::Alarm(request)) => {
             line["alarm"] = json!({
                 "action": request.action().as_str_name(),
@@ -478,7 +481,7 @@ mod tests {
             panic!("expected a dump")
         };
         assert_eq!((args.log.from, args.log.to), (3, None));
-        assert_eq!(args.log.data_dir, PathBuf::from("/from/variable"));
+        assert_eq!(args.log.data_dir, Some(PathBuf::from("/from/variable")));
     }
 
     #[test]

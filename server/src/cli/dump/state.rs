@@ -6,13 +6,14 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use crate::config::layout::Layout;
 use holdfast_store::data_dir;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct StateArgs {
-    /// The data directory of a stopped node
-    #[arg(long, default_value = "default.etcd")]
-    data_dir: PathBuf,
+    /// The data directory of a stopped node [default: that of this machine's member, or default.etcd]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
     /// The column family. meta: metadata; tip: live keys; kv: all versions; log: changes in order
     #[arg(long, default_value = "all", value_parser = ["all", "meta", "tip", "kv", "log"])]
     pub(super) family: String,
@@ -45,19 +46,20 @@ pub(super) fn run(args: &StateArgs) -> ExitCode {
 }
 
 fn print(args: &StateArgs) -> Result<(), String> {
+    let dir = Layout::find(args.data_dir.as_deref()).data_dir;
     use holdfast_state::engine::rocks::RocksEngine;
 
     use super::DumpError;
     use super::items::Printer;
 
-    data_dir::existing_wal(&args.data_dir, None).map_err(|error| error.to_string())?;
-    if let Some(holder) = data_dir::lock_holder(&args.data_dir) {
+    data_dir::existing_wal(&dir, None).map_err(|error| error.to_string())?;
+    if let Some(holder) = data_dir::lock_holder(&dir) {
         return Err(format!(
             "{holder} is using {}, so the database cannot be read now: stop it, or copy the data directory and dump the copy",
-            args.data_dir.display()
+            dir.display()
         ));
     }
-    let dir = data_dir::existing_database(&args.data_dir).map_err(|error| error.to_string())?;
+    let dir = data_dir::existing_database(&dir).map_err(|error| error.to_string())?;
     let engine = RocksEngine::open_read_only(&dir).map_err(|error| {
         format!(
             "cannot read the database in {}: {}",

@@ -1,6 +1,7 @@
 //! Reads a survivor's data directory and decides whether it can be recovered. Changes nothing.
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use holdfast_proto::command::member_change::Change;
 use holdfast_proto::etcd::etcdserverpb::Member;
@@ -11,6 +12,7 @@ use holdfast_store::data_dir;
 use holdfast_store::data_dir::{CheckError, Identity, Reconciliation, RecoveryDir};
 
 use super::BoxError;
+use crate::probe::is_listening;
 
 /// The state of a survivor's data directory at the end of its log.
 #[derive(Debug)]
@@ -152,6 +154,23 @@ impl Inspection {
     pub(super) fn uncommitted(&self) -> u64 {
         let end = self.last.index + 1;
         end - self.committed.map_or(0, |id| id.index + 1)
+    }
+
+    /// Returns the other voters that accept connections on their peer ports, if they form a quorum with this member.
+    pub(super) fn find_quorum(&self) -> Option<Vec<&Member>> {
+        let own = self.identity.member_id;
+        let others = self.members.voters().filter(|member| member.id != own);
+        let listening: Vec<_> = others
+            .filter(|member| member.peer_urls.iter().any(|url| is_listening(url)))
+            .collect();
+        let is_up = |id: &&u64| **id == own || listening.iter().any(|member| member.id == **id);
+        let has_majority =
+            |voters: &BTreeSet<u64>| voters.iter().filter(is_up).count() > voters.len() / 2;
+        self.membership
+            .voters
+            .iter()
+            .all(has_majority)
+            .then_some(listening)
     }
 
     /// Decides whether and how the member can be recovered.

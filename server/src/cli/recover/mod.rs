@@ -18,8 +18,9 @@
 //! - **The order of the steps makes it crash-safe.** The first write marks the recovery as in progress in the
 //!   identity file, which prevents a node from starting. The last one clears the mark. All steps in between can be
 //!   repeated. The membership entry comes last in the log: without it, the member cannot become leader.
-//! - **The revision is not bumped**, so lost revisions are reused. `snapshot restore` can bump it, and the report
-//!   explains when to prefer that.
+//! - **The revision is raised and marked compacted**, so that lost revisions are not reused, and watchers list again.
+//! - **The former cluster ID is recorded**, so that old members that call are told that they were superseded. A mistaken
+//!   recovery would then stop a healthy cluster, so it is refused while a quorum is possible.
 
 mod inspect;
 mod report;
@@ -47,17 +48,24 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// Acknowledged writes that never reached the survivor are lost. Run the command with --dry-run on every survivor, and
 /// recover the one with the highest last log entry (by term, then by index). This rule can be wrong if a survivor is
-/// quarantined; the command then prints further instructions. Never start another old member with its old data
-/// directory again.
+/// quarantined; the command then prints further instructions.
+///
+/// Fence the other members first: wipe them or keep them off, and remove them from DNS and the load balancer. Two old
+/// members that reach each other, but not the survivor, still accept writes.
+///
+/// The revision is raised by 10^9 or more and marked compacted, so that clients list again.
 ///
 /// The command prints the state of the data directory and its plan, and prompts for confirmation. If it is interrupted,
 /// run it again: until then, the data directory is either unchanged or cannot be started. If there is nothing to
 /// recover, nothing is changed. The exit code is 1 if the member cannot be recovered.
 #[derive(Debug, clap::Args)]
 pub(super) struct RecoverArgs {
-    /// The data directory of the surviving member, which must be stopped
-    #[arg(long, default_value = "default.etcd")]
-    data_dir: PathBuf,
+    /// The data directory of the surviving member, which must be stopped [default: that of this machine's member, or default.etcd]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
+    /// Recover even though enough other members listen on their peer ports to form a quorum
+    #[arg(long)]
+    force: bool,
     /// Print the state and the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -82,11 +90,12 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
 }
 
 fn recover(args: &RecoverArgs) -> Result<(), BoxError> {
-    let data_dir = &args.data_dir;
+    let layout = Layout::find(args.data_dir.as_deref());
+    let data_dir = &layout.data_dir;
     let opened = if args.dry_run {
         RecoveryDir::inspect(data_dir)
     } else {
-        Layout::new(data_dir).check_managed_owner()?;
+        layout.check_managed_owner()?;
         RecoveryDir::open(data_dir)
     };
     let mut dir = opened.map_err(|error| match error {
@@ -110,6 +119,16 @@ fn recover(args: &RecoverArgs) -> Result<(), BoxError> {
         Decision::Recover(plan) => plan,
     };
     output.write_all(report::plan(data_dir, &inspection, &plan).as_bytes())?;
+    if !args.force
+        && !inspection.has_begun
+        && let Some(listening) = inspection.find_quorum()
+    {
+        let message = report::quorum_possible(&listening);
+        match args.dry_run {
+            true => writeln!(output, "\nWarning: {message}")?,
+            false => return Err(format!("nothing was changed: {message}").into()),
+        }
+    }
     if args.dry_run {
         output.write_all(b"\nThis was a dry run: nothing was changed.\n")?;
         return Ok(());

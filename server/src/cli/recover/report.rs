@@ -149,7 +149,13 @@ pub(super) fn plan(data_dir: &Path, inspection: &Inspection, plan: &Plan) -> Str
             removed.join(", ")
         ),
     };
-    text.push_str("\nKeys, values, revisions and history stay as they are.\n\nWhat is kept, and what is lost:\n\n");
+    text.push_str(
+        "  4. The revision is raised by 10^9 or more and marked compacted, so that clients list again.
+
+Keys and values stay as they are; their history is dropped.
+
+What is kept, and what is lost:\n\n",
+    );
     text.push_str(&match inspection.uncommitted() {
         0 => "  - Kept: everything in this log.\n".to_owned(),
         entries => format!(
@@ -169,6 +175,8 @@ pub(super) fn plan(data_dir: &Path, inspection: &Inspection, plan: &Plan) -> Str
 
 Before you proceed:
 
+  - Fence the other members: wipe them or keep them off, and remove them from DNS and the load
+    balancer. Two old members that reach each other, but not this one, still accept writes.
   - If a majority of the members is running or can be restarted, do not do this: no data has to
     be lost. Remove the lost members with etcdctl member remove instead.
   - Back up the data directory: there is no other way to undo this.
@@ -176,17 +184,19 @@ Before you proceed:
       holdfast recover --data-dir {data_dir} --dry-run
     and choose the one with the highest last entry in the log (first by term, then by index). This rule
     can be wrong only if a member is quarantined; the command then prints further instructions.
-  - Never start another old member with its old data directory: move those away. Starting them
-    does not bring back their data, and clients that reach them would see a different cluster.
-  - Lost revisions will be reused for other writes, so restart all clients that watch or cache
-    data. If that is not possible (Kubernetes), start the recovered member and create another
-    cluster from it with a higher revision:
-      holdfast snapshot save FILE
-      holdfast snapshot restore FILE --bump-revision 1000000000 --mark-compacted \\
-        --initial-cluster-token NEWTOKEN ...
 "
     );
     text
+}
+
+/// Explains why there is no need for a recovery.
+pub(super) fn quorum_possible(listening: &[&Member]) -> String {
+    let names: Vec<_> = listening.iter().copied().map(display_name).collect();
+    format!(
+        "this member can form a quorum with {}, whose peer port is open. Start it instead: no data is lost then. If the \
+         others cannot serve, stop them, or pass --force",
+        names.join(" and ")
+    )
 }
 
 /// Describes the result and the next steps.

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use holdfast_proto::command::command::Op;
 use holdfast_proto::command::member_change::{Change, Remove};
 use holdfast_proto::command::{Batch, Command, MemberChange};
+use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::fs::RealFs;
 use holdfast_state::wal::{Wal, WalOptions, Worker};
 use holdfast_state::{BATCH_FORMAT, Entry, LogId, Membership, Payload, Vote};
+use holdfast_store::backup::restore::revision_bump;
 use holdfast_store::data_dir::{RecoveryDir, recovered_cluster_id};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -116,35 +118,41 @@ impl WalTail {
     ) -> Self {
         let own = inspection.identity.member_id;
         let term = inspection.term + 1;
-        let remove =
-            |(position, member): (usize, &holdfast_proto::etcd::etcdserverpb::Member)| Command {
-                member_id: own,
-                boot_count: dir.boot(),
-                sequence: position as u64 + 1,
-                op: Some(Op::MemberChange(MemberChange {
-                    change: Some(Change::Remove(Remove { id: member.id })),
-                })),
-                ..Command::default()
-            };
-        let mut payloads = Vec::new();
-        if !plan.removed.is_empty() {
-            let batch = Batch {
-                format: BATCH_FORMAT,
-                // Leave the cluster's feature level unchanged until the member has started.
-                feature_level: holdfast_state::types::feature_level::OLDEST,
-                leader_time_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
-                commands: plan.removed.iter().enumerate().map(remove).collect(),
-            };
-            payloads.push(Payload::Commands(batch.encode_to_vec().into()));
-        }
-        // This entry comes last: without it, the member cannot become leader on its own.
-        if plan.has_other_voters {
-            let alone = BTreeSet::from([own]);
-            payloads.push(Payload::Membership(Membership {
+        let remove = |member: &Member| {
+            let change = Some(Change::Remove(Remove { id: member.id }));
+            Op::MemberChange(MemberChange { change })
+        };
+        let bump = Op::BumpRevision(revision_bump(SystemTime::UNIX_EPOCH + now).unsigned_abs());
+        let command = |(op, sequence)| Command {
+            member_id: own,
+            boot_count: dir.boot(),
+            sequence,
+            op: Some(op),
+            ..Command::default()
+        };
+        let batch = Batch {
+            format: BATCH_FORMAT,
+            feature_level: holdfast_state::types::feature_level::REVISION_BUMP,
+            leader_time_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+            commands: plan
+                .removed
+                .iter()
+                .map(remove)
+                .chain([bump])
+                .zip(1..)
+                .map(command)
+                .collect(),
+        };
+        let alone = BTreeSet::from([own]);
+        // The membership comes last: without it, the member cannot become leader on its own. With it, nothing is missing.
+        let payloads = [
+            Payload::Commands(batch.encode_to_vec().into()),
+            Payload::Membership(Membership {
                 voters: vec![alone.clone()],
                 members: alone,
-            }));
-        }
+            }),
+        ];
+        let payloads = payloads.into_iter().filter(|_| plan.has_other_voters);
         let ids = (inspection.last.index + 1..).map(|index| LogId { term, index });
         Self {
             wal: dir.wal(),

@@ -200,7 +200,8 @@ fn assert_recovered(path: &Path, before: &[Entry]) -> u64 {
     let mut machine = StateMachine::open(Arc::new(engine), Options::default()).unwrap();
     machine.apply(&entries).unwrap();
     assert_eq!(machine.membership().membership.voters, [[OWN].into()]);
-    assert_eq!(machine.reader().view().revision, 5);
+    let view = machine.reader().view();
+    assert!(view.revision >= 1_000_000_005 && view.compact_revision == view.revision);
     assert_eq!(machine.reader().view().members.list().len(), 1);
     dir.identity().cluster_id
 }
@@ -392,7 +393,8 @@ fn locked_corrupt_or_empty_data_dir_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path();
     let args = |path: &Path| RecoverArgs {
-        data_dir: path.to_owned(),
+        data_dir: Some(path.to_owned()),
+        force: false,
         dry_run: true,
         yes: true,
     };
@@ -454,7 +456,10 @@ fn data_dir_comes_from_the_flag_or_the_variable_and_confirmation_is_explicit() {
         let Ok(cli::Command::Recover(args)) = parse_command(line) else {
             panic!("{line}")
         };
-        assert_eq!(args.data_dir, Path::new(data_dir));
+        assert_eq!(
+            Layout::find(args.data_dir.as_deref()).data_dir,
+            Path::new(data_dir)
+        );
         assert_eq!((args.dry_run, args.yes), (is_set, is_set), "{line}");
     }
 }

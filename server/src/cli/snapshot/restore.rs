@@ -45,7 +45,7 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Debug, clap::Args)]
 pub(in crate::cli) struct BumpArgs {
-    /// Increase the revision by this amount. By default, Kubernetes data is bumped by 10^9 and marked compacted
+    /// Increase the revision by this amount. By default, a backup and Kubernetes data are bumped by 10^9 or more, and marked compacted
     #[arg(long, value_parser = clap::value_parser!(i64).range(0..))]
     pub(in crate::cli) bump_revision: Option<i64>,
     /// Mark all revisions up to the bumped one as compacted; requires --bump-revision

@@ -4,7 +4,7 @@ mod report;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use holdfast_net::dialer::Dialer;
@@ -16,6 +16,8 @@ use self::report::{Report, Row};
 use super::connect::ConnectArgs;
 use crate::config::syntax;
 use crate::probe::{Endpoint, EndpointError};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Show the health of a Holdfast or etcd cluster
 ///
@@ -33,9 +35,9 @@ use crate::probe::{Endpoint, EndpointError};
 ///   ETCD        the etcd version that the member is compatible with
 ///   HOLDFAST    the member's Holdfast version, unless it is an etcd
 ///   LEVEL       the cluster's feature level, which can rise once all members are upgraded
-///   ERRORS      alarms, or the reason that the member is unreachable
+///   ERRORS      alarms, or the reason that the member is unreachable or not ready
 ///
-/// The exit code is 0 if all members respond and a majority agrees on the leader, otherwise 1.
+/// The exit code is 0 if all members respond without errors and a majority agrees on the leader, otherwise 1.
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 pub(super) struct StatusArgs {
@@ -47,6 +49,9 @@ pub(super) struct StatusArgs {
     /// Print one JSON object instead of a table
     #[arg(long)]
     json: bool,
+    /// Wait up to this long until the cluster is healthy, as between the restarts of two members
+    #[arg(long, value_parser = parse_timeout)]
+    wait: Option<Duration>,
     /// The timeout of each request
     #[arg(long, default_value = "3s", value_parser = parse_timeout)]
     timeout: Duration,
@@ -65,7 +70,7 @@ pub(super) fn run(args: &StatusArgs) -> Result<ExitCode, clap::Error> {
         .build()
         .and_then(|runtime| {
             let tls = tls.map(Tls::open).transpose()?;
-            Ok(runtime.block_on(query_all(args, &urls, &Dialer::new(tls))))
+            Ok(runtime.block_on(poll(args, &urls, &Dialer::new(tls))))
         });
     let report = match result {
         Ok(report) => report,
@@ -83,6 +88,18 @@ pub(super) fn run(args: &StatusArgs) -> Result<ExitCode, clap::Error> {
         Ok(()) if report.is_healthy() => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     })
+}
+
+/// Queries the members once, or as long as `--wait` says.
+async fn poll(args: &StatusArgs, urls: &[String], dialer: &Dialer) -> Report {
+    let began = Instant::now();
+    loop {
+        let report = query_all(args, urls, dialer).await;
+        if report.is_healthy() || args.wait.is_none_or(|wait| began.elapsed() >= wait) {
+            return report;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 async fn query_all(args: &StatusArgs, urls: &[String], dialer: &Dialer) -> Report {

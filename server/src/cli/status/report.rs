@@ -90,6 +90,7 @@ impl Report {
         self.responses().count() == self.rows.len()
             && self.leader.is_some()
             && self.clusters().len() == 1
+            && self.responses().all(|status| status.errors.is_empty())
     }
 
     fn responses(&self) -> impl Iterator<Item = &StatusResponse> {

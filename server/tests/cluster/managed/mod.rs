@@ -92,6 +92,11 @@ fn a_cluster_is_built_repaired_and_restored() {
         ["backup", "snapshot", "kubeconfig"].map(|name| n2.dir.path().join(name));
     fs::copy(n1.path("admin.kubeconfig"), &kubeconfig).unwrap();
     success(n2.run(&format!("backup {}", backup.display())));
+    let copy = Machine::new("copy");
+    assert_fails(
+        &copy.run(&copy.setup(&format!("restore {}", backup.display()))),
+        "seems to be running",
+    );
     success(n2.etcdctl(&format!("snapshot save {}", snapshot.display())));
     assert_fails(
         &n2.run(&format!("backup {}", snapshot.display())),

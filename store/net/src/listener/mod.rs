@@ -373,10 +373,15 @@ impl Listeners {
         self.limiter.abort_connections();
     }
 
-    /// Stops accepting, shuts every connection down gracefully, and waits up to `timeout` for them to close. Remaining
-    /// connections are dropped with their shards.
-    pub async fn stop(self, timeout: Duration) {
+    /// Stops accepting, and shuts every connection down gracefully.
+    pub fn go_away(&self) {
         self.stop.send_replace(true);
+    }
+
+    /// Calls [`Self::go_away`], and waits up to `timeout` for the connections to close. Remaining connections are dropped
+    /// with their shards.
+    pub async fn stop(self, timeout: Duration) {
+        self.go_away();
         let open = self.limiter.drain(timeout).await;
         if open > 0 {
             tracing::info!(open, "closing connections that did not finish in time");

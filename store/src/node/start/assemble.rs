@@ -1,9 +1,11 @@
 //! Creates the parts of a node, gives each the handles that it needs, and starts them.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::lease::LeaseChange;
 use holdfast_state::wal::{Wal, Worker};
@@ -20,7 +22,7 @@ use crate::membership::{self, Reconciler};
 use crate::metrics::Metrics;
 use crate::node::peer_service::PeerService;
 use crate::node::shutdown::Queues;
-use crate::node::{Inner, RequestContext, Store, compaction, maintenance};
+use crate::node::{Inner, Readiness, RequestContext, Store, compaction, maintenance};
 use crate::proposal::{FeatureLevels, Forwarder, Origin, Proposals, Proposer};
 use crate::raft::{
     self, AsyncRuntime, BootstrapMode, LogStorage, NetworkFactory, StateMachineAdapter,
@@ -58,7 +60,7 @@ pub struct Environment {
     pub on_members: Box<dyn Fn(&Members) + Send + Sync>,
     /// The state is flushed once the log has grown by this many bytes, which bounds the replay after a restart.
     pub flush_log_bytes: u64,
-    /// How many bytes of flushed log are retained for lagging members.
+    /// How many bytes of flushed log are retained at least.
     pub keep_log_bytes: u64,
     /// The state machine.
     pub machine: StateMachine,
@@ -104,7 +106,7 @@ impl apply::Observer for Waiting {
 }
 
 /// Starts a node on the current runtime. When this returns, the node is a leader or a follower, has applied everything
-/// that was committed before it last stopped, and is ready to serve.
+/// that was committed before it last stopped, and is ready to serve, unless it may start without a quorum.
 ///
 /// Stops waiting for a leader once `cancelled` is set. Stores in `to_close` what must be closed, also after an error.
 pub(super) async fn start<R: AsyncRuntime>(
@@ -407,7 +409,7 @@ pub(super) async fn start<R: AsyncRuntime>(
         applied: applied.clone(),
         leadership: leadership.clone(),
         raft: raft.clone(),
-        peer_progress,
+        peer_progress: peer_progress.clone(),
         runtime: runtime.clone(),
         on_change: options.on_members,
         handled_version: None,
@@ -418,7 +420,10 @@ pub(super) async fn start<R: AsyncRuntime>(
         wal,
         applied: applied.clone(),
         pins,
-        space: write_gate.space.clone(),
+        member_id,
+        write_gate: write_gate.clone(),
+        peer_progress,
+        positions: Default::default(),
         flush_bytes: options.flush_log_bytes,
         keep_bytes: options.keep_log_bytes,
         requested_flush: 0,
@@ -460,6 +465,8 @@ pub(super) async fn start<R: AsyncRuntime>(
             transfer: transfer.clone(),
             corruption_checker: corruption_checker.clone(),
             is_cut_off: Default::default(),
+            has_caught_up: Default::default(),
+            readiness: tokio::sync::watch::Sender::new(Readiness::Starting),
             runtime: runtime.clone(),
             _inbound: options.inbound,
         }),
@@ -469,7 +476,12 @@ pub(super) async fn start<R: AsyncRuntime>(
         maintenance::run(node.clone(), transfer, members, retention),
     );
 
-    wait_until_serving(&node, is_sole_voter, cancelled).await?;
+    let serving = pin!(wait_until_serving(&node, is_sole_voter, cancelled));
+    let without_quorum = pin!(wait_until_replayed_without_quorum(&node, is_sole_voter));
+    match select(serving, without_quorum).await {
+        Either::Left((serving, _)) => serving.map(|()| node.set_ready())?,
+        Either::Right(_) => drop(node.inner.is_cut_off.send_replace(true)),
+    }
     if let Some(interval) = node.config().corruption_check_interval {
         runtime.spawn_essential("the corruption check", corruption_checker.run(interval));
     }
@@ -479,7 +491,7 @@ pub(super) async fn start<R: AsyncRuntime>(
             compaction::run(node.clone(), retention),
         );
     }
-    Ok(node)
+    Ok(node.clone())
 }
 
 /// Fails the node if Raft stops by itself.
@@ -517,9 +529,26 @@ pub(super) fn monitor_quorum(store: &Store) {
     node.runtime.spawn_essential("the quorum monitor", monitor);
 }
 
+/// Waits until a member that may start without a quorum has replayed its log, and expects none soon.
+async fn wait_until_replayed_without_quorum(node: &Store, is_sole_voter: bool) {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    if is_sole_voter || !node.config().starts_without_quorum {
+        return std::future::pending().await;
+    }
+    let deadline = node.now() + PATIENCE;
+    let committed = node.status().committed_index;
+    // A new member has nothing to serve.
+    while committed == 0
+        || node.status().applied_index < committed
+        || !node.is_isolated() && node.now() < deadline
+    {
+        node.inner.runtime.sleep(maintenance::TICK_INTERVAL).await;
+    }
+}
+
 /// Waits until a linearizable read succeeds, which requires a leader and an up-to-date state machine. There is no
 /// timeout unless this member is the only voter.
-async fn wait_until_serving(
+pub(super) async fn wait_until_serving(
     node: &Store,
     is_sole_voter: bool,
     cancelled: &AtomicBool,
@@ -544,13 +573,21 @@ async fn wait_until_serving(
             Err(other) => error = other,
         }
         if node.now() >= next_warning {
-            next_warning = node.now() + WARNING_INTERVAL;
+            next_warning = node.now() + WARNING_INTERVAL * 6;
             tracing::warn!(
                 %error,
+                peers = node.describe_missing(),
                 "waiting for a leader before clients are served; are the other members up and reachable?"
             );
         }
-        node.inner.runtime.sleep(Duration::from_millis(2)).await;
+        node.inner
+            .runtime
+            .sleep(Duration::from_millis(if node.is_isolated() {
+                20
+            } else {
+                2
+            }))
+            .await;
     }
     Err(StartError::NoLeader(error))
 }

@@ -15,6 +15,7 @@ mod thread;
 
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -40,7 +41,7 @@ use crate::config::Config;
 use crate::integrity::scrub::{self, Scrub};
 use crate::membership::bootstrap;
 use crate::metrics::Metrics;
-use crate::runtime::{Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor};
+use crate::runtime::{Clock, Supervisor, SystemClock, ThreadExecutor, WorkerExecutor, supervised};
 use crate::storage::compactor::Retention;
 use crate::storage::data_dir::Identity;
 use crate::storage::databases::Databases;
@@ -51,6 +52,12 @@ use crate::storage::write_gate::WriteGate;
 
 /// How long shutdown waits for the last reader of the database. All data is on disk by then.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Shutdown gives up on a disk that has made no progress for this many request timeouts.
+const SHUTDOWN_REQUEST_TIMEOUTS: u32 = 4;
+
+/// The delay before publishing is retried.
+const PUBLISH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member whose peer port is bound and whose data directory is locked, but which is not running yet.
 /// [`Builder::open`] creates one.
@@ -116,7 +123,8 @@ impl Opened {
         self.peer_tls.as_ref()
     }
 
-    /// Starts the member. This blocks until there is a leader and every committed entry is applied. After an error, no
+    /// Starts the member. This blocks until there is a leader and every committed entry is applied, unless
+    /// [`Config::starts_without_quorum`] is set. After an error, no
     /// thread of the member is left running.
     pub fn start(self) -> Result<Store, StartError> {
         self.start_unless(Arc::default())
@@ -166,7 +174,7 @@ impl Opened {
             node: Arc::downgrade(&node.inner),
             raft_thread: Mutex::new(Some(raft_thread)),
             scrub: None,
-            _lock: DirectoryLock(Some((closed, storage))),
+            lock: Arc::new(DirectoryLock(Mutex::new(Some((closed, storage))))),
         };
         // Declared after `owner`, so that an early return releases the database before `owner` waits for that.
         let (node, wal, services) = (node, wal, services);
@@ -185,27 +193,53 @@ impl Opened {
             services.exec.start("scrub", Box::new(scrub));
             owner.scrub = Some(handle);
         }
-        let status = node.status();
-        tracing::info!(
-            took_ms = millis(started_at),
-            applied_index = status.applied_index,
-            term = status.term,
-            revision = node.reader().view().revision,
-            "recovered all committed entries"
-        );
-        peers::publish(
-            &node,
-            initial_members,
-            &node.inner.own,
-            config.request_timeout,
-            &runtime,
-        );
-        let _entered = runtime.enter();
-        assemble::monitor_quorum(&node);
+        let (ready, wait) = mpsc::channel::<()>();
+        let is_starting = node.is_starting();
+        let becoming_ready = become_ready(node.clone(), initial_members, started_at, ready);
+        runtime.spawn(supervised(becoming_ready));
+        if !is_starting {
+            // This ends when the sender is dropped.
+            let _ = wait.recv();
+        }
         Ok(Store {
             owner: Some(Arc::new(owner)),
             ..node
         })
+    }
+}
+
+/// Waits for a quorum if the member has started without one, and publishes the member. Drops `ready` after the first
+/// attempt at that, so that the first clients see the entry.
+async fn become_ready(
+    node: Store,
+    initial_members: Vec<Member>,
+    started_at: Instant,
+    ready: mpsc::Sender<()>,
+) {
+    if node.is_starting()
+        && assemble::wait_until_serving(&node, false, &AtomicBool::new(false))
+            .await
+            .is_err()
+    {
+        return;
+    }
+    let status = node.status();
+    tracing::info!(
+        took_ms = millis(started_at),
+        applied_index = status.applied_index,
+        term = status.term,
+        revision = node.reader().view().revision,
+        "recovered all committed entries"
+    );
+    let initial_members = publish::initial_members(&node, initial_members);
+    let mut is_published = publish::attempt(&node, &initial_members).await;
+    node.inner.is_cut_off.send_replace(false);
+    node.set_ready();
+    assemble::monitor_quorum(&node);
+    drop(ready);
+    while !is_published {
+        tokio::time::sleep(PUBLISH_RETRY_INTERVAL).await;
+        is_published = publish::attempt(&node, &initial_members).await;
     }
 }
 
@@ -217,11 +251,12 @@ pub(super) struct Owner {
     /// Locked for the whole shutdown, so that concurrent callers wait for its end.
     raft_thread: Mutex<Option<RaftThread>>,
     scrub: Option<scrub::ScrubHandle>,
-    _lock: DirectoryLock,
+    lock: Arc<DirectoryLock>,
 }
 
 impl Owner {
-    /// Transfers leadership, fails pending requests, flushes the state and joins all threads. This blocks.
+    /// Transfers leadership, fails pending requests, flushes the state and joins all threads. This blocks, but not for
+    /// a disk that hangs: then the directory stays locked until the threads have ended.
     pub(super) fn stop(&self) {
         let mut running = self.raft_thread.lock();
         let Some(raft_thread) = running.take() else {
@@ -229,7 +264,33 @@ impl Owner {
         };
         self.scrub.iter().for_each(scrub::ScrubHandle::close);
         let node = self.node.upgrade();
-        raft_thread.shutdown();
+        let (lock, (ended, wait)) = (self.lock.clone(), mpsc::channel::<()>());
+        raft_thread.request_shutdown();
+        let joining = std::thread::Builder::new()
+            .name("shutdown".to_owned())
+            .spawn(move || {
+                raft_thread.join();
+                drop((lock, ended));
+            });
+        if let Err(error) = joining {
+            tracing::error!(%error, "cannot wait for the shutdown");
+        }
+        let progress = || {
+            node.as_ref()
+                .map(|node| (node.queues.wal.synced_index(), node.applied.index()))
+        };
+        let timeout = node.as_ref().map_or(CLOSE_TIMEOUT, |node| {
+            node.config.request_timeout * SHUTDOWN_REQUEST_TIMEOUTS
+        });
+        let mut before = progress();
+        while wait.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
+            if std::mem::replace(&mut before, progress()) == before {
+                tracing::error!(
+                    "the disk does not respond; the shutdown ends without it, and the next start replays the WAL"
+                );
+                break;
+            }
+        }
         if let Some(node) = node {
             // The metrics callbacks hold the node, and the node holds the metrics: break the cycle.
             node.metrics.clear_refreshers();
@@ -245,14 +306,14 @@ impl Drop for Owner {
 }
 
 /// Keeps the data directory locked until the database is closed.
-struct DirectoryLock(Option<(Closed, MemberStorage)>);
+struct DirectoryLock(Mutex<Option<(Closed, MemberStorage)>>);
 
 impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        let Some((closed, storage)) = self.0.take() else {
+        let Some((closed, storage)) = self.0.get_mut().take() else {
             return;
         };
-        let (unlocked, wait) = std::sync::mpsc::channel::<()>();
+        let (unlocked, wait) = mpsc::channel::<()>();
         // The wait happens on its own thread, which keeps the lock if a reader outlives the timeout.
         let spawned = std::thread::Builder::new()
             .name("close".to_owned())
@@ -261,9 +322,7 @@ impl Drop for DirectoryLock {
                 drop(storage);
                 drop(unlocked);
             });
-        if spawned.is_err()
-            || wait.recv_timeout(CLOSE_TIMEOUT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
-        {
+        if spawned.is_err() || wait.recv_timeout(CLOSE_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::warn!("the database was not closed in time");
         }
     }

@@ -11,15 +11,13 @@ use holdfast_net::tls::Tls;
 use holdfast_proto::etcd::etcdserverpb::Member;
 use tokio::runtime::Handle;
 
+use super::StartError;
 use super::storage::MemberStorage;
-use super::{StartError, publish};
 use crate::config::Config;
 use crate::membership::{InitialCluster, ids};
 use crate::metrics::Metrics;
-use crate::node::{RequestContext, Store};
 use crate::raft::BootstrapMode;
-use crate::runtime::supervised;
-use crate::storage::data_dir::{DataDirError, Identity};
+use crate::storage::data_dir::{self, DataDirError, Identity};
 use crate::storage::peer_progress;
 use crate::storage::peer_progress::PeerProgressStore;
 use crate::transport;
@@ -29,11 +27,7 @@ use crate::transport::handshake::{Handshaker, unsupported_feature_level};
 use crate::transport::identity::IdentityVerifier;
 use crate::transport::server::{MAX_MESSAGE_BYTES, PeerService};
 use crate::transport::{Inbound, Transport};
-use crate::types::NodeError;
 use holdfast_net::rlimit::OpenFiles;
-
-/// The delay before publishing is retried.
-const PUBLISH_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Members that start together connect faster than this, so no warning is logged earlier.
 const JOIN_WARNING_DELAY: Duration = Duration::from_secs(2);
@@ -180,6 +174,10 @@ pub(super) fn peers(
         cluster_id,
         member_id,
         timeout: config.election_timeout,
+        verifies_peers: config
+            .peer_tls
+            .as_ref()
+            .is_some_and(|tls| !tls.insecure_skip_verify),
     };
     let inbound = Arc::<Inbound>::default();
     let dialer = Arc::new(Dialer::new(tls.clone()));
@@ -188,6 +186,10 @@ pub(super) fn peers(
         .then(|| IdentityVerifier::new(cluster_id, addresses.clone(), dialer.clone()));
     let service = Arc::new(PeerService::new(
         (cluster_id, member_id),
+        storage
+            .dir
+            .as_ref()
+            .map_or(Ok(Vec::new()), |dir| data_dir::superseded(dir.member()))?,
         inbound.clone(),
         addresses.clone(),
         identities,
@@ -231,49 +233,6 @@ pub(super) fn peers(
             Ok(())
         }),
     })
-}
-
-/// Publishes this member to the member table. Waits for the first attempt, so that the first clients see the entry. If
-/// that attempt fails, retries continue in the background.
-pub(super) fn publish(
-    node: &Store,
-    initial_members: Vec<Member>,
-    own: &Member,
-    timeout: Duration,
-    runtime: &Handle,
-) {
-    let (first, tried) = std::sync::mpsc::channel();
-    let (node, own) = (node.clone(), own.clone());
-    // The configuration may have changed since the first start. Then the initial members are known only if this member
-    // started alone.
-    let is_initial_member = initial_members.iter().any(|member| member.id == own.id);
-    let started_alone = ids::cluster_id(&[own.id]) == node.header(0).cluster_id;
-    let initial_members = match (is_initial_member, started_alone) {
-        (true, _) => initial_members,
-        (false, true) => vec![own.clone()],
-        (false, false) => Vec::new(),
-    };
-    runtime.spawn(supervised(async move {
-        loop {
-            let ctx = RequestContext::new(timeout);
-            let published = publish::publish(&node, &ctx, initial_members.clone(), own.clone()).await;
-            // Only the first attempt has a receiver.
-            let _ = first.send(());
-            match published {
-                Ok(()) | Err(NodeError::Stopped) => return,
-                Err(error @ NodeError::Rejected(_)) => {
-                    tracing::warn!(%error, "this member has been removed from the cluster");
-                    return;
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "cannot publish the name and addresses of this member; will retry");
-                }
-            }
-            tokio::time::sleep(PUBLISH_RETRY_INTERVAL).await;
-        }
-    }));
-    // An error means that the runtime has shut down.
-    let _ = tried.recv();
 }
 
 #[cfg(test)]

@@ -4,8 +4,38 @@ use holdfast_proto::command::member_change::{Bootstrap, Change, Publish};
 use holdfast_proto::etcd::etcdserverpb::Member;
 use holdfast_state::Members;
 
+use crate::membership::ids;
 use crate::node::{RequestContext, Store};
 use crate::types::NodeError;
+
+/// Returns the members that the table begins with. The configuration may have changed since the first start: then they
+/// are known only if this member started alone.
+pub(super) fn initial_members(node: &Store, configured: Vec<Member>) -> Vec<Member> {
+    let own = &node.inner.own;
+    let is_initial_member = configured.iter().any(|member| member.id == own.id);
+    let started_alone = ids::cluster_id(&[own.id]) == node.inner.cluster_id;
+    match (is_initial_member, started_alone) {
+        (true, _) => configured,
+        (false, true) => vec![own.clone()],
+        (false, false) => Vec::new(),
+    }
+}
+
+/// Tries to publish this member. Returns whether there is no need to try again.
+pub(super) async fn attempt(node: &Store, initial_members: &[Member]) -> bool {
+    let ctx = RequestContext::new(node.config().request_timeout);
+    match publish(node, &ctx, initial_members.to_vec(), node.inner.own.clone()).await {
+        Ok(()) | Err(NodeError::Stopped) => true,
+        Err(error @ NodeError::Rejected(_)) => {
+            tracing::warn!(%error, "this member has been removed from the cluster");
+            true
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot publish the name and addresses of this member; will retry");
+            false
+        }
+    }
+}
 
 /// Ensures that the member table has this member's current attributes. Proposes the initial members first if the table
 /// is empty.

@@ -96,9 +96,13 @@ impl RaftThread {
         &self.runtime
     }
 
-    /// Shuts the node down unless it has failed, and blocks until this thread and all workers have ended.
-    pub(crate) fn shutdown(self) {
+    /// Makes the node shut down, unless it has failed.
+    pub(crate) fn request_shutdown(&self) {
         self.supervisor.advance(Phase::ShuttingDown);
+    }
+
+    /// Blocks until this thread and all workers have ended.
+    pub(crate) fn join(self) {
         // The supervisor has reported any panic.
         let _ = self.thread.join();
         self.exec.join();

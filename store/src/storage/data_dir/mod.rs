@@ -7,6 +7,7 @@
 //! <data-dir>/member/db/             the database, unless db.current names another: see `holdfast_state::engine::dirs`
 //! <data-dir>/member/starts          boot IDs
 //! <data-dir>/member/remembered.json peer progress
+//! <data-dir>/member/supersedes      the former clusters, after a recovery or a restore
 //! <data-dir>/member/quarantined     the reason why this member is quarantined
 //! <data-dir>/member/ballast         reserved space for starting on a full disk
 //! <data-dir>/member/restoring       exists while a snapshot is being restored
@@ -16,6 +17,7 @@
 
 mod boot_ids;
 mod identity;
+mod lineage;
 mod recovering;
 mod restoring;
 
@@ -33,6 +35,8 @@ use holdfast_state::engine::dirs::DbDirs;
 use identity::{
     IdentityFile, parse_identity, parse_log_cluster_id, read_identity, write_identity_on_full_disk,
 };
+pub use lineage::{lineage, supersede};
+pub(crate) use lineage::{superseded, superseded_message};
 pub use recovering::RecoveryDir;
 pub(crate) use restoring::RestoreDir;
 
@@ -164,7 +168,7 @@ pub enum DataDirError {
     #[error("no data directory at {}; specify the directory of a node that has run (--data-dir)", .0.display())]
     Missing(PathBuf),
     /// The member is quarantined.
-    #[error("this member ({member_id:x}) is quarantined: {reason}. It does not participate in the cluster or serve requests, and its data directory is left unchanged. If a member with this id runs elsewhere, this directory is an old copy of that member's data directory: do not start it again, and leave the other member alone. If not, check the other members first (holdfast status --endpoints=...). If they are healthy, replace this member: etcdctl member remove {member_id:x}, etcdctl member add, then start it with another data directory and --initial-cluster-state=existing; keep {path} until you are sure that no data is missing. If they are lost, {path} may be the best copy that is left: see holdfast recover --dry-run", path = path.display())]
+    #[error("this member ({member_id:x}) is quarantined: {reason}. It does not participate in the cluster or serve requests, and its data directory is left unchanged. {}", quarantine_advice(path, *member_id, reason))]
     Quarantined {
         /// The data directory.
         path: PathBuf,
@@ -477,6 +481,25 @@ fn create_private_dir(path: &Path) -> Result<Option<String>, DataDirError> {
     Ok((mode & 0o055 != 0).then(|| {
         format!("{path} may be read by other users (mode {mode:04o}); run: chmod 700 {path}")
     }))
+}
+
+fn quarantine_advice(path: &Path, member_id: u64, reason: &str) -> String {
+    let path = path.display();
+    match reason.contains(lineage::SUPERSEDED) {
+        true => format!(
+            "Add this machine to the new cluster with an empty data directory; keep {path} until you are sure that no \
+             data is missing. To return to the old cluster instead, stop the members of both clusters, remove \
+             member/{QUARANTINED} from the data directory of each old member, and start only the old members"
+        ),
+        false => format!(
+            "If a member with this id runs elsewhere, this directory is an old copy of that member's data directory: \
+             do not start it again, and leave the other member alone. If not, check the other members first (holdfast \
+             status --endpoints=...). If they are healthy, replace this member: etcdctl member remove {member_id:x}, \
+             etcdctl member add, then start it with another data directory and --initial-cluster-state=existing; keep \
+             {path} until you are sure that no data is missing. If they are lost, {path} may be the best copy that is \
+             left: see holdfast recover --dry-run"
+        ),
+    }
 }
 
 fn reject_quarantined(data_dir: &Path, member_id: u64) -> Result<(), DataDirError> {

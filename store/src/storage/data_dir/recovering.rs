@@ -8,8 +8,8 @@ use super::identity::{
     IdentityFile, parse_identity, parse_log_cluster_id, read_identity, write_identity_on_full_disk,
 };
 use super::{
-    DataDirError, Identity, QUARANTINED, contains_wal, existing_database, io_error, lock,
-    quarantined, reject_foreign, remove_if_exists, sync_dir, try_lock,
+    DataDirError, Identity, QUARANTINED, contains_wal, existing_database, io_error, lineage, lock,
+    quarantined, reject_foreign, remove_if_exists, supersede, sync_dir, try_lock,
 };
 use crate::storage::peer_progress;
 
@@ -122,6 +122,7 @@ impl RecoveryDir {
 
     /// Durably assigns a new cluster ID. No node can start until [`RecoveryDir::finish`].
     pub fn begin(&mut self, cluster_id: u64) -> Result<(), DataDirError> {
+        supersede(&self.data_dir, &lineage(&self.data_dir)?)?;
         let stored = IdentityFile {
             cluster_id: format!("{cluster_id:x}"),
             log_cluster_id: Some(format!("{:x}", self.log_cluster_id)),

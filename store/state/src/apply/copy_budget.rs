@@ -29,6 +29,7 @@ pub(super) fn may_copy(op: &Op) -> bool {
         // These rewrite a whole table, user or role.
         Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) => true,
         Op::Compact(_)
+        | Op::BumpRevision(_)
         | Op::LeaseGrant(_)
         | Op::LeaseRevoke(_)
         | Op::LeaseCheckpoints(_)

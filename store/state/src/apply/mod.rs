@@ -65,6 +65,8 @@ impl Default for Options {
 /// The result of [`StateMachine::apply`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ApplyResult {
+    /// The revision after a bump. Only later revisions are among the changes.
+    pub bumped_to: Option<i64>,
     /// One result per command, in order.
     pub results: Vec<CommandResult>,
     /// One change set per new revision, in order.
@@ -280,6 +282,7 @@ impl StateMachine {
             scratch: &mut self.scratch,
             revision: self.revision,
             written_revision: self.revision,
+            bumped_to: None,
             compact_revision: self.compact_revision,
             alarms: &mut self.alarms,
             members: &mut self.members,
@@ -326,16 +329,18 @@ impl StateMachine {
         }
         let (revision, compact_revision) = (writer.revision, writer.compact_revision);
         let feature_level = writer.feature_level;
-        let (changes, leases) = (writer.sets, writer.lease_changes);
+        let (mut changes, leases) = (writer.sets, writer.lease_changes);
+        let bumped_to = writer.bumped_to;
+        let base = bumped_to.unwrap_or(self.revision);
         let tokens = writer.token_changes;
         // Checked before the write, so that a violation reaches neither the disk nor a client.
         assert!(
             changes
                 .iter()
                 .map(|set| set.revision)
-                .eq(self.revision + 1..=revision),
-            "the revisions from {} to {revision} must be consecutive",
-            self.revision
+                .filter(|&revision| bumped_to.is_none_or(|bumped| revision > bumped))
+                .eq(base + 1..=revision),
+            "the revisions from {base} to {revision} must be consecutive"
         );
         assert!(
             (self.compact_revision..=revision).contains(&compact_revision),
@@ -390,7 +395,9 @@ impl StateMachine {
         self.strip_large(&changes);
         self.strip_beyond_budget();
         self.publish();
+        changes.retain(|set| set.revision > base);
         Ok(ApplyResult {
+            bumped_to,
             results,
             changes,
             leases,
@@ -724,6 +731,7 @@ fn apply_command(
         }
         Op::Txn(request) => writer.txn(request)?.map(CommandResponse::Txn),
         Op::Compact(request) => writer.compact(request).map(CommandResponse::Compact),
+        &Op::BumpRevision(by) => writer.bump_revision(by).map(CommandResponse::Compact),
         Op::Alarm(request) => Ok(CommandResponse::Alarm(writer.alarm(request))),
         Op::MemberChange(MemberChange { change }) => {
             let change = change.as_ref();

@@ -116,7 +116,11 @@ impl Authorizer<'_> {
             Op::Alarm(request) if request.action() == AlarmAction::Get => self.authenticated(),
             // Only the leader proposes these.
             Op::LeaseCheckpoints(_) | Op::LeaseExpiry(_) => Err(AuthError::PermissionDenied),
-            Op::Compact(_) | Op::Alarm(_) | Op::MemberChange(_) | Op::AuthChange(_) => self.root(),
+            Op::Compact(_)
+            | Op::BumpRevision(_)
+            | Op::Alarm(_)
+            | Op::MemberChange(_)
+            | Op::AuthChange(_) => self.root(),
             // The password has already been verified.
             Op::Authenticate(_) => Ok(()),
         }

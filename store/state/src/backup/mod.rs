@@ -20,6 +20,8 @@ mod sort;
 pub mod status;
 
 use bolt::BoltError;
+
+use crate::mvcc::MAX_REVISION;
 use bolt::read::Database;
 
 /// All buckets of etcd 3.7, in the order of their names.
@@ -48,9 +50,6 @@ const CONF_STATE: &str = "confState";
 const STORAGE_VERSION: &str = "storageVersion";
 const SCHEDULED_COMPACTION: &str = "scheduledCompactRev";
 const FINISHED_COMPACTION: &str = "finishedCompactRev";
-
-/// A revision that no cluster reaches. A file with a higher one is corrupt, and further revisions could overflow.
-const MAX_REVISION: i64 = 1 << 62;
 
 /// Appends a key of the bucket `key`.
 fn put_revision(out: &mut Vec<u8>, main: i64, sub: u32, is_deletion: bool) {

@@ -64,6 +64,7 @@ impl Alarms {
             | Op::LeaseExpiry(_) => true,
             // Members and users are needed to repair a cluster. Checkpoints only record the remaining TTL of leases.
             Op::Alarm(_)
+            | Op::BumpRevision(_)
             | Op::MemberChange(_)
             | Op::LeaseCheckpoints(_)
             | Op::AuthChange(_)
@@ -123,6 +124,7 @@ pub fn cost(op: &Op) -> u64 {
         Op::LeaseGrant(_) => LEASE_OVERHEAD,
         Op::DeleteRange(_)
         | Op::Compact(_)
+        | Op::BumpRevision(_)
         | Op::Alarm(_)
         | Op::MemberChange(_)
         | Op::LeaseRevoke(_)

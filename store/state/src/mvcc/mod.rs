@@ -23,3 +23,6 @@ pub mod two_phase_range;
 pub(crate) mod txn;
 pub(crate) mod work_budget;
 pub(crate) mod writer;
+
+/// A revision that no cluster reaches. A file with a higher one is corrupt, and further revisions could overflow.
+pub(crate) const MAX_REVISION: i64 = 1 << 62;

@@ -33,6 +33,8 @@ pub(crate) struct Writer<'a> {
     pub(crate) revision: i64,
     /// The revision that the published index and the engine show.
     pub(crate) written_revision: i64,
+    /// The revision after the last bump in this batch.
+    pub(crate) bumped_to: Option<i64>,
     pub(crate) compact_revision: i64,
     pub(crate) alarms: &'a mut Arc<Alarms>,
     pub(crate) members: &'a mut Arc<Members>,

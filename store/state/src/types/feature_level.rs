@@ -16,6 +16,9 @@ pub const OLDEST: u32 = 10;
 /// A leader appends forwarded commands only in their term and in their order, so that a follower may repeat them.
 pub const ORDERED_FORWARDING: u32 = 11;
 
+/// The command [`Op::BumpRevision`].
+pub const REVISION_BUMP: u32 = 11;
+
 /// The highest level of this version. It increases with each addition to the log, the database or the peer protocol.
 pub const FEATURE_LEVEL: u32 = ORDERED_FORWARDING;
 
@@ -41,6 +44,7 @@ pub fn required_by(op: Option<&Op>) -> Option<u32> {
         | Op::LeaseExpiry(_)
         | Op::AuthChange(_)
         | Op::Authenticate(_) => Some(OLDEST),
+        Op::BumpRevision(_) => Some(REVISION_BUMP),
         #[cfg(feature = "next-version")]
         Op::NextPut(_) => Some(NEXT),
         #[cfg(not(feature = "next-version"))]

@@ -98,6 +98,7 @@ impl Model {
                 response.header = work.header();
                 CommandResponse::Txn(response)
             }
+            Op::BumpRevision(_) => unreachable!("it is not generated"),
             Op::Compact(request) => {
                 let (requested, current) = (request.revision, self.revision());
                 if requested <= self.compact_revision {

@@ -34,7 +34,7 @@ impl Handler {
     }
 
     /// Returns whether the response is a stream of events.
-    pub(super) fn is_watch(&self, info: &RequestInfo) -> bool {
+    pub(crate) fn is_watch(&self, info: &RequestInfo) -> bool {
         info.verb == "watch"
             || matches!(&info.path, Path::Ui(name) if self.ui.is_long_running(name))
     }

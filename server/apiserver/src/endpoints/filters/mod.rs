@@ -167,6 +167,16 @@ impl Handler {
         self: &Arc<Self>,
         context: &mut RequestContext<'_>,
     ) -> Result<Response<Body>, Status> {
+        // Its credentials and permissions may be weeks old.
+        if self.host.is_starting() {
+            let first_segment = context.info.uri.path().split('/').nth(1);
+            if !matches!(
+                first_segment,
+                Some("healthz" | "livez" | "readyz" | "version" | "metrics")
+            ) {
+                return Err(crate::error::cut_off());
+            }
+        }
         for _ in 0..MAX_AUTH_ATTEMPTS {
             context.error_warnings.clear();
             (context.response_permit, context.response_budget) = Default::default();

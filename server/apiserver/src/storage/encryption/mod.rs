@@ -46,12 +46,14 @@ impl EncryptionConfig {
     }
 
     /// Returns a storage that applies this configuration.
-    pub fn wrap(self, inner: Arc<dyn Storage>) -> Arc<dyn Storage> {
+    pub fn wrap(self: Arc<Self>, inner: Arc<dyn Storage>) -> Arc<dyn Storage> {
         if self.rules.is_empty() {
             return inner;
         }
-        let config = Arc::new(self);
-        Arc::new(EncryptedStorage { inner, config })
+        Arc::new(EncryptedStorage {
+            inner,
+            config: self,
+        })
     }
 
     /// Checks that the Secrets, the token signing key and all configured resources can be decrypted.
