@@ -88,18 +88,6 @@ pub(crate) fn exact_cpu_seconds(pid: u32) -> Result<f64> {
     Ok(sum as f64 / 1e9)
 }
 
-/// Returns whether a process is stopped, as after SIGSTOP.
-pub(crate) fn is_stopped(pid: u32) -> Result<bool> {
-    let path = format!("/proc/{pid}/stat");
-    let stat = fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
-    Ok(state(&stat) == Some('T'))
-}
-
-fn state(stat: &str) -> Option<char> {
-    let (_, fields) = stat.rsplit_once(')')?;
-    fields.trim_start().chars().next()
-}
-
 /// User and system time.
 fn cpu_ticks(stat: &str) -> Result<u64> {
     // The second field is the program name, which may contain spaces and parentheses.
@@ -133,7 +121,7 @@ fn parse(stat: &str, status: &str, ticks_per_second: u64) -> Result<Usage> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Usage, is_stopped, parse, state};
+    use super::{Usage, parse};
 
     #[test]
     fn a_process_name_may_contain_spaces_and_parentheses() {
@@ -145,13 +133,6 @@ mod tests {
             (usage.rss_kib, usage.rss_anon_kib, usage.peak_rss_kib),
             (800, 700, 900)
         );
-    }
-
-    #[test]
-    fn a_stopped_process_is_recognised_by_its_state() {
-        assert_eq!(state("17 (a ) b) T 1 17"), Some('T'));
-        assert_eq!(state("17 (T) S 1 17"), Some('S'));
-        assert!(!is_stopped(std::process::id()).unwrap());
     }
 
     #[test]

@@ -40,8 +40,8 @@ options:
   --long-values N      operations per 1,000 that write a value of up to 256 KiB (0)
   --rounds N           minimum number of injections of each fault (1)
   --timeout-ms N       the client request timeout (3000)
-  --election-timeout-ms N   the servers' election timeout, used to check minorities (700; 1000 for other
-                       servers than holdfast); it is not passed to the servers
+  --election-timeout-ms N   the servers' election timeout, used to check minorities (1000); it is
+                       not passed to the servers
   --converge-ms N      how long members may take after a fault until all have the same hash (5000; 15000 for other
                        servers than holdfast)
   --server-flag=FLAG   an extra flag for the servers; may be repeated
@@ -145,7 +145,7 @@ impl Args {
         let delays = [config.delays.round_trip_ms, config.delays.sync_ms];
         ensure!(
             delays.iter().all(|delay| Delays::RANGE.contains(delay)),
-            "--round-trip-ms and --sync-ms must be 0 to 70"
+            "--round-trip-ms and --sync-ms must be 0 to 1000"
         );
         self.set("workload", &mut config.workload)?;
         config

@@ -1,7 +1,7 @@
 //! Generates the figures in the documentation from the `--json` files in `benches/results`.
 //!
 //! A page shows `NAME.json` between the lines `<!-- results: NAME -->` and `<!-- end -->`. The name `summary` stands
-//! for a selection from all files.
+//! for a selection from all files, and `failures` for the first table and plot of `failover.json`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,13 +18,12 @@ const END: &str = "<!-- end -->";
 
 /// The rows of the summary: a label, and the file, the row and the column of its figures.
 #[rustfmt::skip]
-const SUMMARY: [[&str; 4]; 9] = [
+const SUMMARY: [[&str; 4]; 8] = [
     ["Write latency at 600 per second, in three zones: p50, ms", "latency-zones", "600 writes/s", "p50 ms"],
     ["… p99, ms", "latency-zones", "600 writes/s", "p99 ms"],
     ["… until the watch event: p99, ms", "latency-zones", "events of 600 writes/s", "p99 ms"],
     ["… bytes written to disk", "latency-zones", "600 writes/s", "disk ratio"],
     ["From a write to its events at 1,000 watchers: p99, ms", "fanout", "1000", "p99 ms"],
-    ["Time without writes after the leader is killed, ms", "failover", "SIGKILL, ms", ""],
     ["CPU to start 3,000 pods, s; etcd with kube-apiserver", "control-plane", "server CPU during rollout, s", ""],
     ["… peak memory, MB", "control-plane", "peak server memory, MB", ""],
     ["CPU of an idle member, % of a core", "idle", "CPU without watchers, % of a core", ""],
@@ -70,6 +69,7 @@ fn generate() -> Result<Vec<File>> {
             };
             let text = match name {
                 "summary" => summary()?,
+                "failures" => failures()?,
                 _ => Results::read(name)?.to_markdown(name, &mut files)?,
             };
             new += &format!("{BEGIN}{name} -->\n{text}\n{END}{rest}");
@@ -77,6 +77,18 @@ fn generate() -> Result<Vec<File>> {
         files.push((path, new));
     }
     Ok(files)
+}
+
+fn failures() -> Result<String> {
+    let results = Results::read("failover")?;
+    let table = results.report.iter().find_map(|part| match part {
+        Part::Table(table) => Some(table.to_markdown()),
+        _ => None,
+    });
+    let table = table.context("failover.json has no table")?;
+    Ok(format!(
+        "{table}\n\n![The latency of writes during three faults](docs/images/failover-1.svg)"
+    ))
 }
 
 fn summary() -> Result<String> {

@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use holdfast_proto::etcd::etcdserverpb::{
-    MemberAddRequest, MemberAddResponse, StatusRequest, StatusResponse,
+    MemberAddRequest, MemberAddResponse, MoveLeaderRequest, MoveLeaderResponse, StatusRequest,
+    StatusResponse,
 };
+use holdfast_testkit::PartitionProxy;
 use holdfast_testkit::delay::DelayProxy;
 use prost::Message;
 use tokio::runtime::{Builder, Runtime};
@@ -44,6 +46,8 @@ pub(crate) struct Cluster {
     members: Vec<Server>,
     /// Listens on the advertised peer addresses, if the network is delayed.
     proxy: Option<DelayProxy>,
+    /// Comes before that proxy, because it must see the sockets of the members.
+    partition_proxy: Option<PartitionProxy>,
     runtime: Runtime,
 }
 
@@ -68,6 +72,10 @@ impl Start for Cluster {
             peers: peers.to_vec(),
             members: Vec::new(),
             proxy: spec.delays.proxy()?,
+            partition_proxy: spec
+                .has_partition_proxy
+                .then(PartitionProxy::new)
+                .transpose()?,
             runtime: Builder::new_current_thread().enable_all().build()?,
         };
         for (client, peer) in clients.iter().zip(peers) {
@@ -97,12 +105,52 @@ impl Cluster {
         arguments.extend_from_slice(&self.flags);
         let dir = self.dir.join(name);
         let mut listen_peer = peer;
-        if let Some(proxy) = &self.proxy {
+        let (number, mut spec) = (self.members.len(), self.spec.clone());
+        if let Some(proxy) = &self.partition_proxy {
             [listen_peer] = free_addresses()?;
-            proxy.forward(peer, listen_peer)?;
+            proxy.forward(&peer.to_string(), number, listen_peer)?;
         }
-        let member = Server::spawn(&self.spec, &dir, [client, listen_peer], arguments)?;
+        if let Some(proxy) = &self.proxy {
+            let [target] = free_addresses()?;
+            proxy.forward(std::mem::replace(&mut listen_peer, target), target)?;
+        }
+        if spec.untraced_member == Some(number) {
+            spec.delays.sync_ms = 0.0;
+        }
+        let member = Server::spawn(&spec, &dir, [client, listen_peer], arguments)?;
+        self.partition_proxy
+            .iter()
+            .for_each(|proxy| proxy.set_pid(number, member.pid()));
         self.members.push(member);
+        Ok(())
+    }
+
+    /// Holds back the data from one member to another wherever `is_cut` says so.
+    pub(crate) fn cut(&self, is_cut: fn(usize, usize) -> bool) -> Result<()> {
+        self.partition_proxy
+            .as_ref()
+            .context("this cluster has no proxy")?
+            .cut(is_cut);
+        Ok(())
+    }
+
+    /// Makes a member the leader.
+    pub(crate) fn move_leader(&mut self, to: usize) -> Result<()> {
+        let target_id = self
+            .runtime
+            .block_on(view(self.members[to].endpoint()))?
+            .member;
+        let leader = self.wait_until_healthy()?;
+        let _: MoveLeaderResponse = self.call(
+            leader,
+            "/etcdserverpb.Maintenance/MoveLeader",
+            &MoveLeaderRequest { target_id },
+        )?;
+        ensure!(
+            self.wait_until_healthy()? == to,
+            "{} did not become the leader",
+            name(to)
+        );
         Ok(())
     }
 

@@ -20,7 +20,7 @@ pub(crate) use environment::Environment;
 use holdfast_testkit::delay::Delays;
 pub(crate) use program::ChildProcess;
 use rustix::process::{Pid, test_kill_process};
-pub(crate) use server::{SERVER_TIMEOUT, Server, ServerKind, free_addresses};
+pub(crate) use server::{Server, ServerKind, free_addresses};
 use topology::DelayArgs;
 pub(crate) use topology::Topology;
 
@@ -72,7 +72,11 @@ pub(crate) struct ServerSpec {
     pub(crate) binary: PathBuf,
     /// If set, clients use mutual TLS. Peer traffic is always plaintext.
     certificates: Option<Certificates>,
-    delays: Delays,
+    pub(crate) delays: Delays,
+    /// The member of a cluster whose syncs are not delayed, so that [`Server::stall_syncs`] can attach to it.
+    pub(crate) untraced_member: Option<usize>,
+    /// Whether the links of a cluster can be [cut](Cluster::cut).
+    pub(crate) has_partition_proxy: bool,
 }
 
 /// A server or cluster that can be started from a [`ServerSpec`].
@@ -92,6 +96,8 @@ impl ServerSpec {
             binary: kind.binary(args)?,
             certificates: None,
             delays: Delays::default(),
+            untraced_member: None,
+            has_partition_proxy: false,
         })
     }
 

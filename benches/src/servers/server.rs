@@ -180,7 +180,34 @@ impl Server {
         Ok(self.program.exit_status()?.is_some())
     }
 
-    fn stop(&mut self, signal: Signal) -> Result<()> {
+    /// Holds all syncs of the server for this long.
+    pub(crate) fn stall_syncs(&self, duration: Duration) -> Result<()> {
+        let mut command = program::command("strace".as_ref())?;
+        command.args([
+            "-f",
+            "-qq",
+            "-o",
+            "/dev/null",
+            "-e",
+            "trace=fsync,fdatasync",
+            "-p",
+            &self.pid().to_string(),
+        ]);
+        command.args([
+            "-e",
+            &format!(
+                "inject=fsync,fdatasync:delay_enter={}",
+                duration.as_micros()
+            ),
+        ]);
+        let mut strace = ChildProcess::start("strace", command, self.dir.join("strace.log"))?;
+        std::thread::sleep(duration);
+        // When it is killed, the server continues.
+        strace.check()
+    }
+
+    /// Sends a signal, and waits until the server has exited.
+    pub(crate) fn stop(&mut self, signal: Signal) -> Result<()> {
         self.signal(signal)?;
         let deadline = Instant::now() + SERVER_TIMEOUT;
         while !self.has_exited()? {

@@ -39,7 +39,8 @@ fn milliseconds(text: &str) -> Result<f64, &'static str> {
     let value = args::non_negative(text)
         .ok()
         .filter(|value| Delays::RANGE.contains(value));
-    value.ok_or("expected a number from 0 to 70: servers run with their default election timeouts")
+    value
+        .ok_or("expected a number from 0 to 1000: servers run with their default election timeouts")
 }
 
 impl DelayArgs {

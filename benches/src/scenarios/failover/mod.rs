@@ -1,94 +1,60 @@
-//! Measures the failover time of a three-member cluster, and its CPU usage when idle.
+//! Measures what the clients of a three-member cluster notice of a fault, and its CPU usage when idle.
 
-mod downtime;
+mod clients;
+mod faults;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use clap::builder::PossibleValue;
-use rustix::process::Signal;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::args::{self, Invocation, reject_if};
+use self::clients::{
+    DEADLINE, LEASE_TTL, Outcome, PLOT_INTERVAL, SATURATING_WRITERS, WRITES_PER_SECOND,
+};
+use self::faults::{Fault, LEAD_TIME};
+use crate::args::{self, Invocation};
 use crate::console::note;
 use crate::process::Usage;
-use crate::report::{Layout, Measurement, OutputArgs, Report, Table};
+use crate::report::plot::{Axis, Curve, Plot};
+use crate::report::{Layout, Measurement, OutputArgs, PlotArgs, Report, Table, count};
 use crate::servers::{Cluster, LocalServers, LocalServersArgs, ServerKind};
 
 /// Options of `failover`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// How often each signal is sent (default: 10)
-    #[arg(long, value_name = "N", value_parser = args::at_least::<usize>(1))]
-    tries: Option<usize>,
-    /// What happens to the leader
-    #[arg(long, value_delimiter = ',', default_value = "SIGKILL,SIGSTOP,SIGTERM,idle", value_parser = [
-        PossibleValue::new(Event::Kill.name()).help("It crashes"),
-        PossibleValue::new(Event::Stop.name()).help("It hangs, and its connections stay open"),
-        PossibleValue::new(Event::Terminate.name()).help("It transfers leadership and shuts down"),
-        PossibleValue::new(IDLE).help("Nothing: measures the CPU usage of an idle cluster for 20 s"),
-    ])]
-    events: Vec<String>,
+    /// How often each fault is measured, each time on a new cluster. `saturation` and `idle` run once
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = args::at_least::<usize>(1))]
+    rounds: usize,
+    /// What happens to the cluster
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "kill,hang,leader-disk,restart,slow-syncs,cut,link,one-way,follower-disk,idle"
+    )]
+    faults: Vec<Fault>,
     #[command(flatten)]
     local: LocalServersArgs,
     #[command(flatten)]
     output: OutputArgs,
+    #[command(flatten)]
+    plots: PlotArgs,
 }
 
-/// The `--events` value for a run without a failure.
-const IDLE: &str = "idle";
 /// How long an idle cluster is measured.
 const IDLE_DURATION: Duration = Duration::from_secs(20);
 /// How long a cluster gets to settle before the idle measurement.
 const IDLE_SETTLE_DELAY: Duration = Duration::from_secs(5);
-/// Delay between recovery and the next trial, because leaders rarely fail twice in quick succession.
-const TRIAL_DELAY: Duration = Duration::from_secs(1);
+const PANELS_PER_PLOT: usize = 3;
 
-const BUSIEST: &str = "idle, busiest member, % of a core";
-
-/// What happens to the leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Event {
-    /// It crashes.
-    Kill,
-    /// It hangs, and its connections stay open.
-    Stop,
-    /// It shuts down gracefully.
-    Terminate,
-}
-
-impl Event {
-    const ALL: [Event; 3] = [Event::Kill, Event::Stop, Event::Terminate];
-
-    fn name(self) -> &'static str {
-        match self {
-            Event::Kill => "SIGKILL",
-            Event::Stop => "SIGSTOP",
-            Event::Terminate => "SIGTERM",
-        }
-    }
-
-    fn signal(self) -> Signal {
-        match self {
-            Event::Kill => Signal::KILL,
-            Event::Stop => Signal::STOP,
-            Event::Terminate => Signal::TERM,
-        }
-    }
-}
-
-/// The result of one failover.
+/// The result of one round.
 #[derive(Clone, Debug, Serialize)]
-struct Trial {
+struct Round {
     server: &'static str,
-    event: &'static str,
-    number: usize,
-    /// Longest time without an acknowledged put.
-    gap_ms: f64,
-    /// Time from restarting the old leader until every member is healthy.
-    healthy_again_ms: f64,
+    fault: &'static str,
+    #[serde(flatten)]
+    outcome: Outcome,
 }
 
 /// CPU usage of the members of an idle cluster.
@@ -100,95 +66,164 @@ struct Idle {
 }
 
 pub(crate) fn main(args: &Args, invocation: &Invocation) -> Result<()> {
-    reject_if(
-        args.tries.is_some() && args.events == [IDLE],
-        "--tries does not apply to idle",
-    )?;
-    let tries = args.tries.unwrap_or(10);
     let LocalServers {
         servers,
         dir,
         environment,
     } = LocalServers::new(&args.local, &ServerKind::BOTH, false)?;
-
-    let (mut all, mut idle) = (Vec::new(), Vec::new());
-    // Run each event on both servers before the next, so that a slowdown of the machine affects both.
-    for name in &args.events {
-        for spec in &servers {
-            let kind = spec.kind;
-            let path = dir.path.join("cluster");
-            spec.run(&path, &[], |cluster: &mut Cluster| {
-                match Event::ALL.into_iter().find(|event| event.name() == name) {
-                    Some(event) => fail_over(cluster, kind, event, tries, &mut all),
-                    None => measure_idle(cluster, kind).map(|usage| idle.push(usage)),
+    let (mut rounds, mut idle, path) = (Vec::new(), Vec::new(), dir.path.join("cluster"));
+    for &fault in &args.faults {
+        let count = if matches!(fault, Fault::Idle | Fault::Saturation) {
+            1
+        } else {
+            args.rounds
+        };
+        // The servers alternate, so that a slowdown of the machine affects both.
+        for (number, spec) in
+            (1..=count).flat_map(|number| servers.iter().map(move |spec| (number, spec)))
+        {
+            let (server, label) = (spec.kind.name(), fault.label());
+            let measure = |cluster: &mut Cluster| {
+                if fault == Fault::Idle {
+                    return measure_idle(cluster, spec.kind).map(|usage| idle.push(usage));
                 }
-            })
-            .with_context(|| format!("{name} on {}", kind.name()))?;
+                let outcome = fault.measure(cluster)?;
+                let Outcome {
+                    failed,
+                    pause_ms,
+                    elections,
+                    ..
+                } = outcome;
+                note!(
+                    "[{number}/{count}] {label}, {server}: {failed} failed writes, a pause of {pause_ms:.0} ms, {elections} elections"
+                );
+                rounds.push(Round {
+                    server,
+                    fault: label,
+                    outcome,
+                });
+                Ok(())
+            };
+            fault
+                .prepare(spec)
+                .run(&path, &[], measure)
+                .with_context(|| format!("{label}, on {server}"))?;
         }
     }
     let mut report = Report::new(environment);
-    report.add_paragraph(format!(
-        "Clusters of three members on this machine, with default settings. Each event hits the leader, {tries} times. \
-         The result is the longest time without an acknowledged put through the other members: the median, with the \
-         minimum and maximum in parentheses. For `{IDLE}`, it is the CPU of the busiest member without clients."
-    ));
-    report.add_table(table(&all, &idle));
+    let (saturated, faulty): (Vec<_>, Vec<_>) = rounds
+        .iter()
+        .partition(|round| round.fault == Fault::Saturation.label());
+    if !faulty.is_empty() {
+        report.add_paragraph(format!(
+            "Three members with default settings. {WRITES_PER_SECOND} writes a second go through the members that are not hit, \
+             with one attempt each and a deadline of {DEADLINE:?}, and a lease of {LEASE_TTL:?} is kept alive. Failed writes and \
+             lost leases are the totals of {} rounds. The pause is the longest time without an acknowledged write: the \
+             median, with the minimum and the maximum.",
+            args.rounds
+        ));
+        report.add_table(table(&faulty, "lost leases", |outcome| {
+            outcome.is_lease_lost.into()
+        }));
+    }
+    if !saturated.is_empty() {
+        report.add_paragraph(format!("Ten minutes with {SATURATING_WRITERS} writes in flight. A rejection for overload is no failure."));
+        report.add_table(table(&saturated, "elections", |outcome| outcome.elections));
+    }
+    let busiest = idle.iter().map(|idle| {
+        let max = idle.percent.iter().copied().fold(0.0, f64::max);
+        Measurement::single("busiest member, % of a core", idle.server, max)
+    });
+    report.add_table(
+        Layout::single_metric("idle", &ServerKind::NAMES).table(&busiest.collect::<Vec<_>>()),
+    );
+    let faults: Vec<_> = faulty
+        .chunk_by(|one, other| one.fault == other.fault)
+        .collect();
+    for (faults, number) in faults.chunks(PANELS_PER_PLOT).zip(1..) {
+        report.add_plot(&format!("failover-{number}"), plot(faults));
+    }
+    report.write_plots(&args.plots)?;
     report.publish(
         &args.output,
         invocation,
-        &json!({ "tries": all, "idle": idle }),
+        &json!({ "rounds": rounds, "idle": idle }),
     )
 }
 
-fn table(tries: &[Trial], idle: &[Idle]) -> Table {
-    let gaps = tries.iter().map(|trial| {
-        Measurement::single(&format!("{}, ms", trial.event), trial.server, trial.gap_ms)
-    });
-    let busiest = idle.iter().map(|idle| {
-        let max = idle.percent.iter().copied().fold(0.0, f64::max);
-        Measurement::single(BUSIEST, idle.server, max)
-    });
-    let measurements: Vec<_> = gaps.chain(busiest).collect();
-    Layout::single_metric("event", &ServerKind::NAMES).table(&measurements)
+/// Returns a table of the failed writes, of one more total, and of the pauses.
+fn table(rounds: &[&Round], name: &str, value: fn(&Outcome) -> u64) -> Table {
+    let pauses = rounds
+        .iter()
+        .map(|round| Measurement::single(round.fault, round.server, round.outcome.pause_ms));
+    let layout = Layout {
+        columns: &["pause ms"],
+        ..Layout::single_metric("fault", &ServerKind::NAMES)
+    };
+    let mut table = layout.table(&pauses.collect::<Vec<_>>());
+    for (name, value) in [(name, value), ("failed writes", |outcome| outcome.failed)] {
+        for server in ServerKind::NAMES.into_iter().rev() {
+            table.insert_column(&format!("{server} {name}"), |fault| {
+                let matching = rounds
+                    .iter()
+                    .filter(|round| (round.fault, round.server) == (fault, server));
+                let total = matching
+                    .map(|round| value(&round.outcome))
+                    .reduce(|sum, value| sum + value);
+                total.map_or("-".to_owned(), count)
+            });
+        }
+    }
+    table
 }
 
-fn fail_over(
-    cluster: &mut Cluster,
-    kind: ServerKind,
-    event: Event,
-    tries: usize,
-    all: &mut Vec<Trial>,
-) -> Result<()> {
-    for number in 1..=tries {
-        thread::sleep(TRIAL_DELAY);
-        let leader = cluster.wait_until_healthy()?;
-        let others = cluster.endpoints(leader).split_off(1);
-        let server = cluster.member(leader);
-        let pid = server.pid();
-        let downtime = downtime::measure(&others, server, event)?;
-        let begin = Instant::now();
-        match event {
-            Event::Stop => server.signal(Signal::CONT)?,
-            Event::Kill | Event::Terminate => server.respawn()?,
-        }
-        cluster.wait_until_healthy()?;
-        let trial = Trial {
-            server: kind.name(),
-            event: event.name(),
-            number,
-            gap_ms: milliseconds(downtime),
-            healthy_again_ms: milliseconds(begin.elapsed()),
+/// Plots the latency over time, with a panel for each fault. Of each server, it shows the round with the median pause.
+fn plot(faults: &[&[&Round]]) -> Plot {
+    let curve = |rounds: &[&Round], server: &str| {
+        let mut rounds: Vec<_> = rounds
+            .iter()
+            .filter(|round| round.server == server)
+            .collect();
+        rounds.sort_by(|one, other| one.outcome.pause_ms.total_cmp(&other.outcome.pause_ms));
+        let slowest = rounds
+            .get(rounds.len() / 2)?
+            .outcome
+            .slowest
+            .iter()
+            .zip(0..);
+        let point = |(latency, slot): (&Duration, u32)| {
+            (
+                (PLOT_INTERVAL * slot).as_secs_f64(),
+                latency.as_micros() as f64 / 1e3,
+            )
         };
-        note!(
-            "[{number}/{tries}] {} on {} (process {pid}): {:.0} ms without a put, healthy {:.0} ms after its restart",
-            trial.event,
-            trial.server,
-            trial.gap_ms,
-            trial.healthy_again_ms
-        );
-        all.push(trial);
+        Some(Curve {
+            name: server.to_owned(),
+            points: slowest
+                .filter(|(latency, _)| !latency.is_zero())
+                .map(point)
+                .collect(),
+        })
+    };
+    let panel = |rounds: &&[&Round]| {
+        let curves = ServerKind::NAMES
+            .into_iter()
+            .filter_map(|server| curve(rounds, server));
+        (
+            Axis::Logarithmic(format!("{}, ms", rounds[0].fault)),
+            curves.collect(),
+        )
+    };
+    Plot {
+        title: format!(
+            "The slowest write of each {PLOT_INTERVAL:?}. A failed write is drawn at {DEADLINE:?}"
+        ),
+        x_axis: Axis::Linear(format!(
+            "seconds; the fault begins at {}",
+            LEAD_TIME.as_secs()
+        )),
+        panels: faults.iter().map(panel).collect(),
     }
-    Ok(())
 }
 
 fn measure_idle(cluster: &mut Cluster, kind: ServerKind) -> Result<Idle> {
@@ -214,47 +249,33 @@ fn measure_idle(cluster: &mut Cluster, kind: ServerKind) -> Result<Idle> {
     })
 }
 
-fn milliseconds(duration: Duration) -> f64 {
-    duration.as_secs_f64() * 1e3
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Event, Idle, Trial, table};
-    use crate::servers::ServerKind;
-
-    fn trial(server: ServerKind, event: Event, number: usize, gap_ms: f64) -> Trial {
-        Trial {
-            server: server.name(),
-            event: event.name(),
-            number,
-            gap_ms,
-            healthy_again_ms: 0.0,
-        }
-    }
+    use super::{Outcome, Round, table};
 
     #[test]
-    fn the_table_shows_the_median_gap_and_the_busiest_idle_member() {
-        let tries = [
-            trial(ServerKind::Holdfast, Event::Kill, 1, 900.0),
-            trial(ServerKind::Holdfast, Event::Kill, 2, 1_300.0),
-            trial(ServerKind::Holdfast, Event::Kill, 3, 1_000.0),
-            trial(ServerKind::Etcd, Event::Kill, 1, 1_500.0),
-            trial(ServerKind::Holdfast, Event::Terminate, 1, 151.0),
-        ];
-        let idle = [Idle {
-            server: ServerKind::Holdfast.name(),
-            percent: vec![0.2, 1.1, 0.3],
-        }];
-        let text = table(&tries, &idle).to_markdown();
-        let rows: Vec<_> = text.lines().skip(2).collect();
+    fn the_table_shows_the_total_of_the_failures_and_the_median_pause() {
+        let round = |(server, failed, pause_ms)| {
+            let mut outcome = Outcome::default();
+            (outcome.failed, outcome.pause_ms) = (failed, pause_ms);
+            Round {
+                server,
+                fault: "kill",
+                outcome,
+            }
+        };
+        let rounds = [
+            ("holdfast", 0, 100.0),
+            ("holdfast", 1, 400.0),
+            ("holdfast", 0, 200.0),
+            ("etcd", 9, 800.0),
+        ]
+        .map(round);
+        let text =
+            table(&rounds.each_ref(), "elections", |outcome| outcome.elections).to_markdown();
         assert_eq!(
-            rows,
-            [
-                "| SIGKILL, ms | 1,000 (900-1,300) | 1,500 | 0.67x |",
-                "| SIGTERM, ms | 151 | - | - |",
-                "| idle, busiest member, % of a core | 1.10 | - | - |",
-            ]
+            text.lines().last(),
+            Some("| kill | 1 | 9 | 0 | 0 | 200 (100-400) | 800 | 0.25x |")
         );
     }
 }

@@ -21,7 +21,7 @@ pub struct Delays {
 
 impl Delays {
     /// The delays, in milliseconds, that servers tolerate with their default election timeouts.
-    pub const RANGE: std::ops::RangeInclusive<f64> = 0.0..=70.0;
+    pub const RANGE: std::ops::RangeInclusive<f64> = 0.0..=1000.0;
 
     /// Starts a proxy for peer ports, unless the network has no delay.
     pub fn proxy(self) -> io::Result<Option<DelayProxy>> {

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use parking_lot::Mutex;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
@@ -57,11 +59,13 @@ impl Sources {
     }
 }
 
+/// Returns whether the data from one member to another is held back. `None` if no link is cut.
+type Cuts = Option<Arc<dyn Fn(usize, usize) -> bool + Send + Sync>>;
+
 /// Forwards connections on one thread. Dropping it closes them.
 pub struct PartitionProxy {
     runtime: Handle,
-    /// The members on one side of the partition.
-    side: watch::Sender<Vec<usize>>,
+    cuts: watch::Sender<Cuts>,
     sources: Arc<Mutex<Sources>>,
     _stop: oneshot::Sender<()>,
 }
@@ -73,7 +77,7 @@ impl PartitionProxy {
         let (stop, stopped) = oneshot::channel();
         let proxy = Self {
             runtime: runtime.handle().clone(),
-            side: watch::Sender::default(),
+            cuts: watch::Sender::default(),
             sources: Arc::default(),
             _stop: stop,
         };
@@ -87,7 +91,7 @@ impl PartitionProxy {
         let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
-        let (side, sources) = (self.side.subscribe(), self.sources.clone());
+        let (cuts, sources) = (self.cuts.subscribe(), self.sources.clone());
         self.runtime.spawn(async move {
             loop {
                 match listener.accept().await {
@@ -96,7 +100,7 @@ impl PartitionProxy {
                         client,
                         member,
                         target,
-                        side.clone(),
+                        cuts.clone(),
                         sources.clone(),
                     ))),
                     Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
@@ -113,9 +117,17 @@ impl PartitionProxy {
 
     /// Holds back all traffic between these members and the others. Replaces any earlier partition.
     pub fn partition(&self, side: &[usize]) {
-        // Scan first, so that the connections within each side do not wait for it.
+        match side.to_vec() {
+            side if side.is_empty() => drop(self.cuts.send_replace(None)),
+            side => self.cut(move |from, to| side.contains(&from) != side.contains(&to)),
+        }
+    }
+
+    /// Holds back the data from one member to another wherever `is_cut` says so. Replaces any earlier partition.
+    pub fn cut(&self, is_cut: impl Fn(usize, usize) -> bool + Send + Sync + 'static) {
+        // Scan first, so that the other connections do not wait for it.
         self.sources.lock().scan();
-        self.side.send_replace(side.to_vec());
+        self.cuts.send_replace(Some(Arc::new(is_cut)));
     }
 }
 
@@ -123,7 +135,7 @@ async fn relay(
     mut client: TcpStream,
     to: usize,
     target: SocketAddr,
-    mut sides: watch::Receiver<Vec<usize>>,
+    mut cuts: watch::Receiver<Cuts>,
     sources: Arc<Mutex<Sources>>,
 ) -> io::Result<()> {
     let ports = [client.peer_addr()?.port(), client.local_addr()?.port()];
@@ -131,18 +143,31 @@ async fn relay(
     let mut server = TcpStream::connect(target).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
-    let mut copy = pin!(tokio::io::copy_bidirectional(&mut client, &mut server));
-    loop {
-        let (side, sources) = (sides.borrow_and_update().clone(), sources.clone());
-        let find = move || sources.lock().find(ports, accepted_at);
-        let is_connected = side.is_empty() || {
-            let from = tokio::task::spawn_blocking(find).await?;
-            side.contains(&from.ok_or(io::ErrorKind::NotFound)?) == side.contains(&to)
-        };
+    let ((from_client, to_client), (from_server, to_server)) = (client.split(), server.split());
+    let (mut requests, mut responses) = (
+        pin!(copy(from_client, to_server)),
+        pin!(copy(from_server, to_client)),
+    );
+    let mut is_open = [true; 2];
+    while is_open.contains(&true) {
+        let (current, sources) = (cuts.borrow_and_update().clone(), sources.clone());
+        let mut is_held = [false; 2];
+        if let Some(is_cut) = current {
+            let from = tokio::task::spawn_blocking(move || sources.lock().find(ports, accepted_at));
+            let from = from.await?.ok_or(io::ErrorKind::NotFound)?;
+            is_held = [is_cut(from, to), is_cut(to, from)];
+        }
         tokio::select! {
             biased;
-            changed = sides.changed() => changed.map_err(io::Error::other)?,
-            copied = &mut copy, if is_connected => return copied.map(drop),
+            changed = cuts.changed() => changed.map_err(io::Error::other)?,
+            copied = &mut requests, if is_open[0] && !is_held[0] => is_open[0] = copied.map(|()| false)?,
+            copied = &mut responses, if is_open[1] && !is_held[1] => is_open[1] = copied.map(|()| false)?,
         }
     }
+    Ok(())
+}
+
+async fn copy(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>) -> io::Result<()> {
+    tokio::io::copy(&mut from, &mut to).await?;
+    to.shutdown().await
 }
