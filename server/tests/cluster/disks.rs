@@ -1,5 +1,6 @@
 //! A leader with a full or slow disk transfers leadership, and writes continue.
 
+use holdfast_proto::etcd::etcdserverpb::MoveLeaderRequest;
 use holdfast_testkit::disk::Disk;
 use holdfast_testkit::fault::Fault;
 use holdfast_testkit::{Cluster, eventually_async};
@@ -51,6 +52,30 @@ async fn leader_with_a_slow_disk_transfers_leadership_as_root() {
         .node(0)
         .wait_for_log("its fsyncs take much longer than those of the other members");
     wait_for_new_leader(&cluster).await;
+}
+
+#[tokio::test]
+async fn leadership_moves_and_survives_a_kill_when_all_syncs_are_slow_as_root() {
+    let mut cluster = Cluster::new(3).election_timeout(1000).started();
+    cluster.move_leader(0).await;
+    let target_id = cluster.status(1).await.member_id;
+    let _slow = [0, 1, 2].map(|index| {
+        Fault::new(
+            cluster.node(index),
+            &[],
+            "fsync,fdatasync",
+            "delay_enter=200ms",
+        )
+    });
+    cluster
+        .client(0)
+        .await
+        .maintenance()
+        .move_leader(MoveLeaderRequest { target_id })
+        .await
+        .unwrap();
+    cluster.kill(1);
+    cluster.put(0, "after", "value").await;
 }
 
 #[tokio::test]

@@ -151,11 +151,21 @@ impl Transfer {
         runtime
             .timeout(timeout / 2, leadership.during(route.term, hand_over))
             .await;
-        let is_elected = || (leadership.leader() == Some(to)).then_some(());
-        runtime
-            .timeout(timeout / 2, leadership.until(is_elected))
-            .await
-            .ok_or(TransferLeaderError::Timeout)
+        // Once a new term has begun, its election may take many slow syncs.
+        let timeout = if leadership.term() > route.term {
+            timeout * 3
+        } else {
+            timeout / 2
+        };
+        let successor = || {
+            leadership
+                .leader()
+                .filter(|_| leadership.term() > route.term)
+        };
+        match runtime.timeout(timeout, leadership.until(successor)).await {
+            Some(leader) if leader == to => Ok(()),
+            _ => Err(TransferLeaderError::Timeout),
+        }
     }
 
     /// Tries the transferees in turn, as long as this member is the leader.

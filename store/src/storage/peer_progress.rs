@@ -315,8 +315,9 @@ impl PeerProgressStore {
         written.await.unwrap_or_else(|_| Err(ended()))
     }
 
-    /// Persists the changes. This blocks; only the worker calls it.
-    fn save(&self) -> io::Result<()> {
+    /// Persists the changes. This blocks; only the worker calls it. `on_durable` is called before the files are
+    /// prepared for the next save, because an election may be waiting.
+    fn save(&self, on_durable: impl FnOnce()) -> io::Result<()> {
         if self.is_saved() {
             return Ok(());
         }
@@ -347,6 +348,7 @@ impl PeerProgressStore {
         self.dir.rename(SPARE, FILE)?;
         self.dir.sync_dir()?;
         self.saved.store(version, Ordering::Release);
+        on_durable();
         if is_first {
             self.dir.create(SPARE)?.write_synced(0, &text)?;
         } else {
@@ -409,11 +411,16 @@ pub(crate) struct PeerProgressWorker(pub Arc<PeerProgressStore>);
 
 impl BackgroundWorker for PeerProgressWorker {
     fn step(&mut self) -> bool {
-        let requests = self.0.queue.take();
+        let mut requests = self.0.queue.take();
         if requests.is_empty() {
             return false;
         }
-        let saved = self.0.save();
+        let saved = self.0.save(|| {
+            requests
+                .drain(..)
+                .flatten()
+                .for_each(|waiting| drop(waiting.send(Ok(()))))
+        });
         if let Err(error) = &saved {
             tracing::warn!(
                 %error,
@@ -533,7 +540,7 @@ mod tests {
         let open = || PeerProgressStore::open(Arc::new(disk.clone())).unwrap();
         let store = open();
         store.record_vote(7, 1);
-        store.save().unwrap();
+        store.save(|| {}).unwrap();
         let names = disk.list().unwrap();
         let used = names.iter().map(|name| disk.contents(name).unwrap().len());
         disk.set_capacity(Some(used.sum()));
@@ -543,7 +550,7 @@ mod tests {
             assert!(store.get(7).term >= saved, "round {round}");
             saved = store.get(7).term + 1;
             store.record_vote(7, saved);
-            store.save().unwrap();
+            store.save(|| {}).unwrap();
             if round % 2 == 1 {
                 // An error has left the next save half done.
                 disk.rename(FILE, OLD).unwrap();
@@ -552,7 +559,7 @@ mod tests {
             // Power fails at an arbitrary step of the next save.
             store.record_vote(7, saved + 1);
             disk.cut_power_after(round % 9);
-            let _ = store.save();
+            let _ = store.save(|| {});
             disk.crash();
         }
     }
