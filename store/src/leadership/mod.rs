@@ -206,8 +206,7 @@ impl Leadership {
         self.changed.notify_waiters();
         if is_reported && is_isolated {
             tracing::warn!(
-                "lost contact with the quorum: writes and linearizable reads are rejected until it is restored; \
-                 serializable reads are still served"
+                "lost contact with the quorum: writes and linearizable reads are rejected until it is restored"
             );
         } else if is_reported {
             tracing::info!("restored contact with the quorum");

@@ -40,7 +40,7 @@ impl Store {
                 Some("this member is catching up with the cluster".to_owned())
             }
             Readiness::Starting => Some(format!(
-                "this member is waiting for a quorum; {}",
+                "this member is waiting for a quorum; {}. If they are lost, see `holdfast help recover`",
                 self.describe_missing()
             )),
         }

@@ -139,7 +139,7 @@ fn recover(args: &RecoverArgs) -> Result<(), BoxError> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let now = now.unwrap_or(Duration::ZERO);
     steps::run_all(&mut dir, &inspection, &plan, now)?;
-    output.write_all(report::done(data_dir, &dir, &inspection).as_bytes())?;
+    output.write_all(report::done(&layout, &dir, &inspection).as_bytes())?;
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use holdfast_store::data_dir::RecoveryDir;
 
 use super::inspect::{Inspection, Plan};
 use crate::cli::format::{Align, table};
+use crate::config::layout::Layout;
 
 /// Printed if the member is already the only voter.
 pub(super) const NOTHING_TO_RECOVER: &str = "
@@ -200,8 +201,26 @@ pub(super) fn quorum_possible(listening: &[&Member]) -> String {
 }
 
 /// Describes the result and the next steps.
-pub(super) fn done(data_dir: &Path, dir: &RecoveryDir, inspection: &Inspection) -> String {
-    let own = inspection.own().cloned().unwrap_or_default();
+pub(super) fn done(layout: &Layout, dir: &RecoveryDir, inspection: &Inspection) -> String {
+    let (own, data_dir) = (
+        inspection.own().cloned().unwrap_or_default(),
+        &layout.data_dir,
+    );
+    let done = format!(
+        "\nDone. Member {} is the only member of the new cluster {:x}.\n",
+        display_name(&own),
+        dir.identity().cluster_id
+    );
+    if layout.is_initialized() {
+        return format!(
+            "{done}
+Start it as usual: with `systemctl start holdfast`, or `holdfast --data-dir {0}`.
+Then print a join command, and run it on each new machine:
+  holdfast token create --data-dir {0}
+",
+            data_dir.display()
+        );
+    }
     let url = own.peer_urls.first().map_or("http://HOST:2380", |url| url);
     let name = if own.name.is_empty() {
         "NAME"
@@ -213,9 +232,7 @@ pub(super) fn done(data_dir: &Path, dir: &RecoveryDir, inspection: &Inspection) 
         let _ = write!(first, " --wal-dir {}", dir.wal().display());
     }
     format!(
-        "
-Done. Member {} is the only member of the new cluster {:x}.
-
+        "{done}
 Start it with its usual flags. The --initial-* flags no longer have an effect:
   {first} ...
 Check the member list, then add members one at a time:
@@ -225,8 +242,6 @@ Start each new member, on its machine, with an empty data directory:
   holdfast --name NEW --data-dir DIR --initial-cluster-state existing \\
     --initial-cluster {name}={url},NEW=http://NEWHOST:2380 \\
     --initial-advertise-peer-urls http://NEWHOST:2380 --listen-peer-urls http://NEWHOST:2380 ...
-",
-        display_name(&own),
-        dir.identity().cluster_id,
+"
     )
 }

@@ -77,7 +77,15 @@ impl Report {
                 *votes.entry(status.leader).or_default() += 1;
             }
         }
-        let majority = votes.into_iter().find(|(_, count)| count * 2 > rows.len());
+        // A member that has never started gets its vote only when it has caught up.
+        let is_new = |row: &&Row| {
+            row.response.is_err()
+                && members
+                    .iter()
+                    .any(|member| Some(member.id) == row.id && member.client_urls.is_empty())
+        };
+        let voters = rows.len() - rows.iter().filter(is_new).count();
+        let majority = votes.into_iter().find(|(_, count)| count * 2 > voters);
         Self {
             leader: majority.map(|(leader, _)| leader),
             rows,

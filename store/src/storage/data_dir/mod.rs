@@ -489,7 +489,8 @@ fn quarantine_advice(path: &Path, member_id: u64, reason: &str) -> String {
         true => format!(
             "Add this machine to the new cluster with an empty data directory; keep {path} until you are sure that no \
              data is missing. To return to the old cluster instead, stop the members of both clusters, remove \
-             member/{QUARANTINED} from the data directory of each old member, and start only the old members"
+             member/{QUARANTINED} from the data directory of each old member, and start only the old members. \
+             That loses the writes to the new cluster, and the revision goes back, so restart all clients"
         ),
         false => format!(
             "If a member with this id runs elsewhere, this directory is an old copy of that member's data directory: \
