@@ -17,9 +17,9 @@ vote-forgotten        simulation $cluster voted for .* and restarted|went back f
 ack-before-sync       simulation $cluster acknowledged .* and restarted
 quorum-loss-unnoticed simulation $cluster a majority is connected, but
 unknown-outcome-reported-as-rejected  simulation $cluster which no operation requested|returned Rejected and took effect
-forward-term-unchecked      simulation multi_node::a_delayed_write which no operation requested
-repeated-after-higher-vote  simulation multi_node::clients_do_not_notice which no operation requested
-repeated-after-snapshot     simulation multi_node::a_write_within_a_snapshot which no operation requested
+forward-term-unchecked      simulation multi_node::a_delayed_write took effect at .* and again
+repeated-after-higher-vote  simulation multi_node::clients_do_not_notice took effect at .* and again
+repeated-after-snapshot     simulation multi_node::a_write_within_a_snapshot took effect at .* and again
 read-unconfirmed      simulation $cluster was observed before its invocation
 read-confirmed-by-minority  simulation multi_node::two_of_five_members a minority has confirmed
 read-locally          simulation $cluster was observed before its invocation
