@@ -156,22 +156,22 @@ impl Detector {
     }
 
     /// Returns how long to wait for a response of a peer.
-    pub(super) fn patience(&self, peer: u64, now: Duration) -> Duration {
+    pub(super) fn response_timeout(&self, peer: u64, now: Duration) -> Duration {
         let link = self.links.get(&peer).copied().unwrap_or_default();
-        link.patience(self.election_timeout, now)
+        link.response_timeout(self.election_timeout, now)
     }
 
-    fn max_patience(&self, now: Duration) -> Duration {
+    fn max_response_timeout(&self, now: Duration) -> Duration {
         let peers = self.links.keys().chain([&self.member_id]);
         peers
-            .map(|&peer| self.patience(peer, now))
+            .map(|&peer| self.response_timeout(peer, now))
             .max()
             .unwrap_or_default()
     }
 
     /// Returns two election timeouts, or more on a slow network.
     pub(super) fn timeout(&self, now: Duration) -> Duration {
-        self.election_timeout.max(self.max_patience(now)) * 2
+        self.election_timeout.max(self.max_response_timeout(now)) * 2
     }
 
     pub(super) fn responded(&mut self, peer: u64, took: Duration, now: Duration) {
@@ -180,7 +180,7 @@ impl Detector {
 
     /// This member is about to vote for itself.
     pub(super) fn campaigning(&mut self, now: Duration) {
-        self.quiet_until = now + self.patience(self.member_id, now);
+        self.quiet_until = now + self.response_timeout(self.member_id, now);
     }
 
     /// Raft has begun to save a new vote.
@@ -222,10 +222,10 @@ impl Detector {
         }
         self.sync_allowance = took.min(self.election_timeout) * SYNCS_PER_ELECTION;
         if let Some(candidate) = self.followed() {
-            self.quiet_until = now + self.patience(candidate, now);
+            self.quiet_until = now + self.response_timeout(candidate, now);
         } else if let Some(claim) = &mut self.claim {
             claim.deadline = now;
-            self.extend(self.max_patience(now) + self.sync_allowance, now);
+            self.extend(self.max_response_timeout(now) + self.sync_allowance, now);
         }
     }
 
@@ -239,7 +239,7 @@ impl Detector {
             return;
         };
         match is_granted {
-            true => self.extend(self.max_patience(now) + self.sync_allowance, now),
+            true => self.extend(self.max_response_timeout(now) + self.sync_allowance, now),
             false => drop(claim.lost.insert(voter)),
         }
     }
@@ -287,7 +287,11 @@ impl Detector {
 
     /// Time has passed. Returns whether this member has just stopped leading although its heartbeats arrive.
     pub(super) fn check(&mut self, status: &Status, config: &Config, now: Duration) -> bool {
-        let (timeout, patience, before) = (self.timeout(now), self.max_patience(now), self.role());
+        let (timeout, response_timeout, before) = (
+            self.timeout(now),
+            self.max_response_timeout(now),
+            self.role(),
+        );
         if let Some(claim) = &mut self.claim {
             let is_leading = status.is_leader && status.term == self.vote.term;
             let ack_age = match config.is_quorum(&[self.member_id].into()) {
@@ -304,7 +308,7 @@ impl Detector {
                 }
                 claim.deadline = claim
                     .deadline
-                    .max(acked_at + self.election_timeout + patience * 2);
+                    .max(acked_at + self.election_timeout + response_timeout * 2);
                 self.contact_at = self.contact_at.max(acked_at);
             }
             let waiting = (is_leading && status.last_index > status.committed_index)

@@ -90,9 +90,14 @@ impl Election {
                 response => response,
             }
         });
-        let (patience, timeout) = leadership
-            .with(|detector, now| (detector.patience(peer, now), detector.timeout(now) / 2));
-        let (step, mut unanswered, mut silent) = (patience / 4, Duration::ZERO, Duration::ZERO);
+        let (response_timeout, timeout) = leadership.with(|detector, now| {
+            (
+                detector.response_timeout(peer, now),
+                detector.timeout(now) / 2,
+            )
+        });
+        let (step, mut unanswered, mut silent) =
+            (response_timeout / 4, Duration::ZERO, Duration::ZERO);
         loop {
             let began = runtime.now();
             match runtime.timeout(step, response.as_mut()).await {
@@ -279,7 +284,7 @@ impl Election {
         if is_granted && (theirs, candidate) > (ours, local) {
             *self.yield_until.lock() = self
                 .leadership
-                .with(|detector, now| now + detector.patience(candidate, now));
+                .with(|detector, now| now + detector.response_timeout(candidate, now));
         }
         let vote = self.wal.vote().unwrap_or_default();
         VoteResponse {

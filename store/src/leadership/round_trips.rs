@@ -28,7 +28,7 @@ impl RoundTrips {
     }
 
     /// Returns how long to wait for a response. Only a link that is always slow gets more than the election timeout.
-    pub(super) fn patience(&self, election_timeout: Duration, now: Duration) -> Duration {
+    pub(super) fn response_timeout(&self, election_timeout: Duration, now: Duration) -> Duration {
         (self.peak(now) * 3).clamp(election_timeout / 5, election_timeout.max(self.mean * 4))
     }
 }
@@ -37,22 +37,22 @@ impl RoundTrips {
 mod tests {
     use super::*;
 
-    fn patience_ms(samples_ms: &[u64], after_secs: u64) -> u128 {
+    fn timeout_ms(samples_ms: &[u64], after_secs: u64) -> u128 {
         let mut link = RoundTrips::default();
         for &sample in samples_ms {
             link.record(Duration::from_millis(sample), Duration::ZERO);
         }
-        link.patience(Duration::from_secs(1), Duration::from_secs(after_secs))
+        link.response_timeout(Duration::from_secs(1), Duration::from_secs(after_secs))
             .as_millis()
     }
 
     #[test]
-    fn patience_follows_the_link_and_forgets_a_slow_response() {
-        assert_eq!(patience_ms(&[], 0), 200);
-        assert_eq!(patience_ms(&[1, 20, 1], 0), 200);
-        assert_eq!(patience_ms(&[1, 250, 1], 0), 750);
-        assert_eq!(patience_ms(&[1, 250, 1], 120), 200);
-        assert_eq!(patience_ms(&[1, 1_400, 1, 1], 0), 1_000);
-        assert_eq!(patience_ms(&[2_000; 20], 0), 6_000);
+    fn the_timeout_follows_the_link_and_forgets_a_slow_response() {
+        assert_eq!(timeout_ms(&[], 0), 200);
+        assert_eq!(timeout_ms(&[1, 20, 1], 0), 200);
+        assert_eq!(timeout_ms(&[1, 250, 1], 0), 750);
+        assert_eq!(timeout_ms(&[1, 250, 1], 120), 200);
+        assert_eq!(timeout_ms(&[1, 1_400, 1, 1], 0), 1_000);
+        assert_eq!(timeout_ms(&[2_000; 20], 0), 6_000);
     }
 }

@@ -531,11 +531,11 @@ pub(super) fn monitor_quorum(store: &Store) {
 
 /// Waits until a member that may start without a quorum has replayed its log, and expects none soon.
 async fn wait_until_replayed_without_quorum(node: &Store, is_sole_voter: bool) {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
     if is_sole_voter || !node.config().starts_without_quorum {
         return std::future::pending().await;
     }
-    let deadline = node.now() + PATIENCE;
+    let deadline = node.now() + QUORUM_TIMEOUT;
     let committed = node.status().committed_index;
     // A new member has nothing to serve.
     while committed == 0
